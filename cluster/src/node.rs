@@ -158,6 +158,12 @@ pub struct NewIds {
     pub cluster: u128,
 }
 
+impl NewIds {
+    fn cluster_id(self) -> String {
+        format!("{:032x}", self.cluster)
+    }
+}
+
 /// The error type of the callbacks for partition stores.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -209,6 +215,7 @@ pub enum NodeError {
 pub struct RaftNode {
     node_id: NodeId,
     cluster: Cluster,
+    has_created_cluster: bool,
     meta: MetaClient,
     context: GroupContext,
     groups: Arc<Groups>,
@@ -389,6 +396,11 @@ impl RaftNode {
     /// Records on disk that the cluster has other members.
     pub(crate) fn record_other_members(&self) -> Result<(), DirError> {
         self.dir.lock().note_others()
+    }
+
+    /// Returns whether this process has bootstrapped the cluster, or created it for a restore.
+    pub fn has_created_cluster(&self) -> bool {
+        self.has_created_cluster
     }
 
     /// Returns the protocol version in effect: every member understands all features up to that version. It never

@@ -23,13 +23,7 @@ def stored_minutes(node: Server) -> float:
 
 
 def wait_until_well(node: Server) -> None:
-    """A write in the first moments of a cluster can cause a notice about the retention, which does not matter here."""
-
-    def is_well() -> bool:
-        now = status(node)
-        return bool(now["problems"] == now["retention_problems"])
-
-    eventually("all is well", is_well, 90)
+    eventually("all is well", lambda: not status(node)["problems"], 90)
 
 
 def is_repaired(node: Server, dead: int) -> bool:

@@ -39,6 +39,7 @@ impl RaftNode {
     /// a standalone node leads all its groups.
     pub async fn open(mut dir: NodeDir, options: NodeOptions, open: OpenPartition) -> Result<Self, NodeError> {
         check_limits(&options)?;
+        let is_first_start = !dir.is_initialized();
         let node_id = dir.node_id(options.fresh.node)?;
         let (log, recovery) = open_log(&dir, &options).await?;
         if dir.is_initialized() && recovery.segments == 0 {
@@ -107,6 +108,7 @@ impl RaftNode {
         info!(node = %node_id, node_id = node_id.0, cluster = cluster.id, partitions = cluster.partitions, "node started");
         Ok(Self {
             node_id,
+            has_created_cluster: is_first_start && cluster.id == options.fresh.cluster_id(),
             cluster,
             meta,
             context,
@@ -295,7 +297,7 @@ impl NodeOpener<'_> {
     /// Bootstraps the cluster at the first start. At later starts, checks that it matches the options.
     async fn bootstrap_or_check_cluster(&self, meta: &MetaClient) -> Result<Cluster, NodeError> {
         let requested = self.options.partitions;
-        let id = format!("{:032x}", self.options.fresh.cluster);
+        let id = self.options.fresh.cluster_id();
         let fresh = Cluster { id: id.clone(), name: self.options.cluster.name.clone(), partitions: requested };
         let node = self.options.cluster.addresses.spec(self.context.node_id);
         let first = FirstMember { node, at_ms: self.options.clock.now_ms() };

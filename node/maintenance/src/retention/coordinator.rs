@@ -66,6 +66,8 @@ pub struct RetentionCoordinator {
     notice_ms: i64,
     /// Whether the node may have started from an old copy of its disk, and so with an outdated record.
     is_catching_up: bool,
+    /// Whether this process has started the cluster without any data.
+    is_founder: bool,
 }
 
 impl RetentionCoordinator {
@@ -73,7 +75,9 @@ impl RetentionCoordinator {
         let cluster = &local.cluster;
         retention.follow(cluster.meta().documents(), cluster.node_id(), &cluster.cluster().id);
         let is_catching_up = config.restore_from.as_ref() == Some(&cluster.cluster().id);
-        Self { retention, local, clock, notice_ms: config.retention_notice.as_millis() as i64, is_catching_up }
+        let is_founder = cluster.has_created_cluster() && config.restore_from.is_none();
+        let notice_ms = config.retention_notice.as_millis() as i64;
+        Self { retention, local, clock, notice_ms, is_catching_up, is_founder }
     }
 
     pub async fn run(self) {
@@ -124,6 +128,9 @@ impl RetentionCoordinator {
         let advance = |record: &mut Record, facts: &Facts| {
             if is_first && self.is_catching_up {
                 record.mark_restored();
+            }
+            if is_first && self.is_founder {
+                record.mark_new();
             }
             Ok(self.advance(record, facts))
         };

@@ -3,7 +3,7 @@
 //!
 //! Invariant: the policy in force keeps whatever any member asks for. It is narrowed only by a change that deletes
 //! nothing, by an announcement that has ended, or on a standalone node. While a member has not said what it asks for, only
-//! a confirmation sets or narrows it.
+//! a confirmation sets or narrows it. The first policy of a new cluster needs no notice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,6 +30,9 @@ pub(super) struct Record {
     pub in_force: Option<Policy>,
     /// Set from a restore until the next decision. Nothing is deleted meanwhile.
     pub is_restored: bool,
+    /// Whether the cluster began without data, and has had neither a policy nor other settings since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_new: bool,
     pub announced: Option<Announcement>,
     pub approved_until_ms: TimestampMs,
     /// When a change was last found to delete nothing, but had to wait for a member that may keep more.
@@ -109,7 +112,12 @@ impl Record {
     /// Ends a notice that was running, because nobody may have seen it.
     pub(super) fn mark_restored(&mut self) {
         (self.is_restored, self.approved_until_ms) = (true, 0);
+        self.is_new = false;
         self.announced.take_if(|announced| !announced.is_cancelled);
+    }
+
+    pub(super) fn mark_new(&mut self) {
+        self.is_new = self.in_force.is_none() && !self.is_restored;
     }
 
     /// Records what a node asks for. Whatever keeps more takes effect at once.
@@ -117,6 +125,7 @@ impl Record {
         if let Some(in_force) = &mut self.in_force {
             in_force.limits = in_force.limits.or_longer(declaration.limits);
         }
+        self.is_new &= self.nodes.get(&node).is_none_or(|before| before.limits == declaration.limits);
         self.nodes.insert(node, declaration);
     }
 
@@ -139,6 +148,11 @@ impl Record {
             return None;
         }
 
+        // All samples of a new cluster were written under these limits, so they are no change.
+        let begins = self.undeclared(&facts.members).next().is_none() && std::mem::take(&mut self.is_new);
+        if begins && self.in_force.is_none() {
+            self.in_force = Some(Policy { limits: wanted.limits, rules: [RulesDigest::of("")].into() });
+        }
         if self.acts_as_prometheus(facts) && self.in_force.as_ref().is_none_or(|it| it.limits != wanted.limits) {
             let rules = self.in_force.take().map_or_else(|| [RulesDigest::of("")].into(), |old| old.rules);
             (self.in_force, self.approved_until_ms) = (Some(Policy { limits: wanted.limits, rules }), 0);

@@ -239,3 +239,17 @@ fn a_record_of_format_1_is_read() {
     );
     assert!(Record::decode(&text.replace(r#""format":1"#, r#""format":2"#)).is_err());
 }
+
+#[test]
+fn a_new_cluster_needs_no_notice_for_its_first_policy_unless_the_settings_have_changed_meanwhile() {
+    for (first_ms, expected) in [(10, (Some(10), false)), (90, (None, true))] {
+        let mut scene = Scene::of(&[10, 10]);
+        scene.record = Record::new("old");
+        scene.record.mark_new();
+        scene.start(0, first_ms);
+        scene.start(0, 10);
+        assert_eq!(scene.state(), (None, false), "a member may still ask for more");
+        scene.start(1, 10);
+        assert_eq!(scene.state(), expected);
+    }
+}

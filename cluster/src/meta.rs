@@ -22,6 +22,7 @@ mod deletions;
 mod documents;
 mod kubernetes;
 mod layouts;
+mod outages;
 mod rule_ages;
 mod silences;
 mod tenant_configs;

@@ -190,3 +190,22 @@ def test_a_rule_records_the_value_of_a_panel_or_says_what_it_lacks(group, pharos
     eventually("the estimates are stored", lambda: query(server, "short and on () fine_steps"))
     assert [total(server, "short"), total(server, "fine_steps")] == [70, pytest.approx(1)]
     assert log_of(server).count("Rule has incomplete input") == 1
+
+
+def test_a_backfill_skips_the_holes_of_an_outage_but_not_what_senders_have_delivered_since(group, pharos):
+    server, down = group.pharos(pharos, ONE_PARTITION, config=json.dumps(WINDOW)).ready(), now() - 4 * MINUTE
+    before = range(down - 10 * MINUTE, down + 1, 15_000)
+    write(server, series("scraped", before), series("pushed", before))
+    # A node that starts takes the time since its newest sample for an outage.
+    server.kill()
+    start_with(server).ready()
+    end = now()
+    write(server, series("scraped", [end + 50_000]), series("pushed", range(down + 15_000, end + 50_000, 15_000)))
+
+    rules = rule_file("g", *({"record": f"{name}:count", "expr": f"sum(count_over_time({name}[1m])) or vector(0)"} for name in ["scraped", "pushed"]))
+    job = backfill(server, rules, down - 5 * MINUTE, end)
+    assert [(period["rule"], period["reason"]) for period in job["skipped"]] == [("scraped:count", "an outage has left a hole in its input")]
+    assert [total(server, f"min_over_time({name}:count[1h])") for name in ["scraped", "pushed"]] == [4, 4]
+
+    backfill(server, rules, down - 5 * MINUTE, end, ignore_outages="true")
+    assert query(server, "min_over_time(scraped:count[1h]) == 0")

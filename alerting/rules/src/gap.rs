@@ -26,13 +26,13 @@ pub(crate) const HOLD_MAX_MS: i64 = 300_000;
 /// For this long after a gap, it holds back the rules whose series cannot be checked.
 const UNCHECKED_MS: i64 = 30_000;
 /// A gap begins at the last check that found no fault. Samples may still have been stored for this long.
-const ONSET_MS: i64 = 10_000;
+pub(crate) const ONSET_MS: i64 = 10_000;
 /// Nodes resume their scrapes within this time after a gap.
 const RESUMPTION_MS: i64 = 15_000;
 /// The longest usual distance between two samples of a series, with a margin.
 const SAMPLE_DISTANCE_MS: i64 = 65_000;
 /// A gap that covers at most this fraction of a range does not count.
-const NEGLIGIBLE_SHARE_DIVISOR: i64 = 10;
+pub(crate) const NEGLIGIBLE_SHARE_DIVISOR: i64 = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {

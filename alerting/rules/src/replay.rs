@@ -12,6 +12,7 @@ mod correction;
 mod coverage;
 mod gaps;
 mod history;
+mod outages;
 mod output;
 mod plan;
 mod replacing;
@@ -34,6 +35,7 @@ pub use self::correction::{ChangeCounts, ChangedSeries, Correction, Corrector, D
 pub use self::coverage::{Coverage, MissingData, empty_periods};
 pub use self::gaps::{Gap, GapKind, Gaps, IncompletePeriod, IncompleteSlots};
 pub use self::history::{History, Inputs, RangeResult, ReplayError, Steps, StoredSamples, Window};
+pub use self::outages::OutageHoles;
 pub use self::output::{Output, OutputSeries, Overlay};
 pub use self::plan::{Plan, PlannedRule, REPLACED_RULES_MAX, Request, selects_metric};
 pub use self::replacing::Replacing;

@@ -38,6 +38,9 @@ pub struct Backfill {
     /// Whether the user wants the results without the samples that were deleted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ignores_deletions: bool,
+    /// Whether the user wants the results without the samples that were not stored during outages.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ignores_outages: bool,
     pub progress: BackfillProgress,
 }
 
@@ -151,7 +154,7 @@ impl Backfill {
 
     /// Returns whether the job has a setting that protocol version 9 lacks.
     pub(super) fn has_options(&self) -> bool {
-        self.mode != BackfillMode::Fill || self.ignores_expiry || self.ignores_deletions
+        self.mode != BackfillMode::Fill || self.ignores_expiry || self.ignores_deletions || self.ignores_outages
     }
 }
 

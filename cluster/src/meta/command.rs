@@ -14,6 +14,7 @@ use super::eras::EraChange;
 use super::kubernetes::ObjectChange;
 use super::layouts::LayoutChange;
 use super::member::NodeSpec;
+use super::outages::Outage;
 use super::rule_ages::LoadedRules;
 use super::silences::SilenceWrite;
 use super::stop_leases::LeaseChange;
@@ -146,6 +147,7 @@ pub(super) enum Command {
     },
     ChangeBackfill(BackfillChange),
     RecordRules(LoadedRules),
+    RecordOutage(Outage),
     ChangeTenant {
         tenant: String,
         change: TenantChange,

@@ -18,6 +18,7 @@ use super::kubernetes::KubernetesObjects;
 use super::layouts::{LayoutChange, TenantLayouts};
 use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
 use super::moves::PlacementRejection;
+use super::outages::Outages;
 use super::rule_ages::RuleAges;
 use super::silences::{SilenceRejection, SilenceWrite, Silences};
 use super::tenant_configs::TenantConfigs;
@@ -35,6 +36,7 @@ pub(super) struct State {
     pub silences: Arc<Silences>,
     pub backfills: Arc<Backfills>,
     pub rule_ages: Arc<RuleAges>,
+    pub outages: Outages,
     pub tenant_configs: Arc<TenantConfigs>,
     pub kubernetes_objects: Arc<KubernetesObjects>,
     pub layouts: TenantLayouts,
@@ -74,6 +76,8 @@ struct CheckpointDocument {
     backfills: Arc<Backfills>,
     #[serde(default, skip_serializing_if = "RuleAges::is_empty")]
     rule_ages: Arc<RuleAges>,
+    #[serde(default, skip_serializing_if = "Outages::is_empty")]
+    outages: Outages,
     #[serde(default, skip_serializing_if = "TenantConfigs::is_unused")]
     tenant_configs: Arc<TenantConfigs>,
     #[serde(default, skip_serializing_if = "KubernetesObjects::is_unused")]
@@ -173,6 +177,10 @@ impl State {
                 if !self.deletions.is_deleting(&loaded.tenant) {
                     Arc::make_mut(&mut self.rule_ages).record(loaded);
                 }
+                CommandResult::Done
+            }
+            Command::RecordOutage(outage) => {
+                self.outages.record(outage);
                 CommandResult::Done
             }
             Command::ChangeBackfill(change) => Arc::make_mut(&mut self.backfills)
@@ -330,6 +338,7 @@ impl State {
             kubernetes_objects: Arc::clone(&self.kubernetes_objects),
             backfills: Arc::clone(&self.backfills),
             rule_ages: Arc::clone(&self.rule_ages),
+            outages: self.outages.clone(),
             deletions: Arc::clone(&self.deletions),
             tenant_layouts: self.layouts.clone(),
             eras: Arc::clone(&self.topology.eras),
@@ -377,6 +386,7 @@ impl State {
             kubernetes_objects: document.kubernetes_objects,
             backfills: document.backfills,
             rule_ages: document.rule_ages,
+            outages: document.outages,
             deletions: document.deletions,
             layouts: document.tenant_layouts.opened(partitions).map_err(damaged)?,
             manifests,

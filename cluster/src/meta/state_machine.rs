@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use pharos_fs::FileSystem;
-use pharos_model::PartitionId;
+use pharos_model::{PartitionId, Periods};
 use pharos_watch::Latest;
 use tokio::sync::watch;
 
@@ -140,6 +140,10 @@ impl MetaStateMachine {
 
     pub(crate) fn rule_ages(&self) -> Arc<RuleAges> {
         Arc::clone(&self.state.read().rule_ages)
+    }
+
+    pub(crate) fn outages(&self) -> Periods {
+        self.state.read().outages.periods()
     }
 
     pub(crate) fn tenant_configs(&self) -> watch::Receiver<Arc<TenantConfigs>> {

@@ -37,6 +37,7 @@ pub struct Request<'a> {
     pub mode: BackfillMode,
     pub ignores_expiry: bool,
     pub ignores_deletions: bool,
+    pub ignores_outages: bool,
 }
 
 /// Starts a job that computes all loaded recording rules of a tenant again, from `from_ms` until now, and replaces what
@@ -56,6 +57,7 @@ pub async fn repair(app: &App, tenant: &TenantId, id: &str, from_ms: TimestampMs
         mode: BackfillMode::Repair,
         ignores_expiry: false,
         ignores_deletions: false,
+        ignores_outages: false,
         progress: BackfillProgress { next_ms: start_ms, ..BackfillProgress::default() },
     };
     app.node.meta().change_backfill(BackfillChange::Create(Arc::new(job))).await.map(drop)
@@ -63,7 +65,7 @@ pub async fn repair(app: &App, tenant: &TenantId, id: &str, from_ms: TimestampMs
 
 /// Validates a request, and returns its job and warnings about it. Nothing is stored yet.
 pub async fn prepare(app: &Arc<App>, request: Request<'_>) -> Result<(Backfill, Vec<String>), ReplayRefused> {
-    let Request { tenant, file, rules, range, mode, ignores_expiry, ignores_deletions } = request;
+    let Request { tenant, file, rules, range, mode, ignores_expiry, ignores_deletions, ignores_outages } = request;
     let RuleSet { groups, not_loaded } = RuleSet::uploaded(app, &tenant, file, Arc::clone(&rules)).await?;
 
     let id = random_bytes().map_err(|error| ReplayError::Unavailable(error.to_string()))?;
@@ -79,6 +81,7 @@ pub async fn prepare(app: &Arc<App>, request: Request<'_>) -> Result<(Backfill, 
         mode,
         ignores_expiry,
         ignores_deletions,
+        ignores_outages,
         progress: BackfillProgress { next_ms: range.start_ms, ..BackfillProgress::default() },
     };
 

@@ -100,7 +100,9 @@ impl Backtest {
         } else if notifications.is_none() {
             report.warnings.push("notifications are not shown, because no Alertmanager is configured".to_owned());
         }
-        let incomplete = StoredGaps::read(app, &self.tenant).await?.incomplete_slots(&plan, self.range.start_ms);
+        let mut gaps = StoredGaps::read(app, &self.tenant).await?;
+        gaps.add_outages(app, &plan, &history).await?;
+        let incomplete = gaps.incomplete_slots(&plan, self.range.start_ms);
         report.warnings.extend(warnings::about_gaps(&plan, &incomplete.periods(&plan, self.range)));
         report.warnings.extend(warnings::about_data(&plan, &coverage.missing_data(&history).await?));
         report.warnings.extend(warnings::about_templates(&plan, replay.counts()));

@@ -4,6 +4,7 @@ mod error;
 mod gaps;
 mod groups;
 mod history;
+mod outages;
 mod overlay;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub(super) use self::gaps::StoredGaps;
 pub use self::groups::RuleSet;
 pub(super) use self::groups::{loaded_groups, parse};
 pub(super) use self::history::{ClusterHistory, replay_error};
+pub(super) use self::outages::start as start_recording_outages;
 use crate::App;
 
 /// Runs `work` on a thread of its own, because a replay computes for long between its queries. The work is canceled

@@ -10,6 +10,7 @@ use pharos_model::{Matcher, Periods, TimeRange, TimestampMs};
 
 use super::history::Window;
 use super::plan::{Plan, PlannedRule, selects};
+use crate::gap::NEGLIGIBLE_SHARE_DIVISOR;
 
 /// Why a slot is incomplete. If several kinds apply, the first is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,6 +21,8 @@ pub enum GapKind {
     Deleted,
     Lost,
     Downsampled,
+    /// Series have a hole where Pharos could not store samples.
+    Outage,
     /// An earlier job has skipped the times of a recorded series, and they have no samples.
     Skipped,
     /// The input is complete, but the samples that the rule has already recorded cannot be seen.
@@ -34,6 +37,7 @@ impl fmt::Display for GapKind {
             Self::Deleted => "a deletion may have removed its input",
             Self::Lost => "a data file with its input was lost",
             Self::Downsampled => "only downsampled data is left of its input",
+            Self::Outage => "an outage has left a hole in its input",
             Self::Skipped => "an earlier backfill has skipped its input",
             Self::UnreadableOutput => "its series may already exist in downsampled or lost data",
         })
@@ -155,7 +159,7 @@ impl IncompleteSlots {
         let mut found: BTreeMap<GapKind, Vec<TimeRange>> = BTreeMap::new();
         for (matchers, window) in &reader.windows {
             for gap in gaps.of_all_series.iter().chain(&(gaps.of_selector)(matchers)) {
-                found.entry(gap.kind).or_default().extend(slots_reading(reader, *window, gap.range));
+                found.entry(gap.kind).or_default().extend(slots_lacking(reader, *window, *gap));
             }
 
             for &read in reader.reads.keys().filter(|read| selects(matchers, plan.rules[**read].rule())) {
@@ -173,6 +177,26 @@ impl IncompleteSlots {
         }
         found
     }
+}
+
+/// Returns the slots at which a window of the rule lacks the stored samples of a gap.
+pub(super) fn slots_lacking(planned: &PlannedRule, window: Window, gap: Gap) -> Option<TimeRange> {
+    if gap.kind != GapKind::Outage {
+        return slots_reading(planned, window, gap.range);
+    }
+
+    let (Window::Moving(read) | Window::Pinned(read)) = window;
+    if gap.range.end_ms - gap.range.start_ms <= read.end_ms.saturating_sub(read.start_ms) / NEGLIGIBLE_SHARE_DIVISOR {
+        return None;
+    }
+
+    // After the outage, the live rule has read the same hole, and a repair only adds late samples to that.
+    let is_repair = planned.claim.as_ref().is_some_and(|claim| claim.is_automatic);
+    let window = match window {
+        Window::Moving(_) if is_repair => Window::Moving(TimeRange::new(read.end_ms, read.end_ms)),
+        _ => window,
+    };
+    slots_reading(planned, window, gap.range)
 }
 
 /// Returns the slots at which a window of the rule overlaps the times of `samples`.

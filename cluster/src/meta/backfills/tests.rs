@@ -1,5 +1,7 @@
 use std::sync::Arc;
 
+use pharos_model::TimeRange;
+
 use super::{Backfill, BackfillChange, BackfillProgress, Backfills, ENDED_PER_TENANT_MAX, RUNNING_PER_TENANT_MAX};
 use crate::meta::state::State;
 
@@ -35,7 +37,7 @@ fn the_progress_of_protocol_10_keeps_its_skipped_periods() {
 }
 
 #[test]
-fn protocol_10_keeps_the_mode_of_a_job_and_the_age_of_each_rule_that_has_not_been_away() {
+fn protocol_10_keeps_outages_the_mode_of_a_job_and_the_age_of_each_rule_that_has_not_been_away() {
     let mut state = State::default();
     for command in include_str!("protocol-10.jsonl").lines() {
         state.apply_command(serde_json::from_str(command).unwrap());
@@ -43,7 +45,9 @@ fn protocol_10_keeps_the_mode_of_a_job_and_the_age_of_each_rule_that_has_not_bee
 
     let state = State::from_json(&state.to_json()).unwrap();
     assert_eq!(["01", "02", "03"].map(|rule| state.rule_ages.since_ms("a", rule)), [Some(1000), Some(3000), None]);
+    assert_eq!(state.outages.periods()[..], [TimeRange::new(1000, 2000), TimeRange::new(4000, 7000)]);
     let job = state.backfills.get("a", "1").unwrap();
+    assert!(job.ignores_outages);
     assert!(job.is_repair() && job.ignores_expiry && job.ignores_deletions && job.progress.changes[0].removed == 3);
     assert!(!serde_json::to_string(&checkpoint().backfills).unwrap().contains("mode"));
 }

@@ -1,14 +1,15 @@
-//! Reads and changes backfill jobs, and the ages of the rules that they may repair.
+//! Reads and changes backfill jobs, the ages of the rules that they may repair, and the outages that they skip.
 
 use std::sync::Arc;
 
-use pharos_model::Feature;
+use pharos_model::{Feature, Periods, TimeRange};
 use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};
 use crate::meta::backfills::{BackfillChange, Backfills};
 use crate::meta::command::Command;
+use crate::meta::outages::Outage;
 use crate::meta::rule_ages::{LoadedRules, RuleAges};
 
 impl MetaClient {
@@ -41,5 +42,15 @@ impl MetaClient {
     pub async fn record_rules(&self, loaded: LoadedRules) -> Result<(), MetaError> {
         self.require(Feature::ReplacedSamples)?;
         self.change(Command::RecordRules(loaded)).await.map(drop)
+    }
+
+    /// Returns the locally applied outages. Not linearizable, and does not need a quorum.
+    pub fn outages(&self) -> Periods {
+        self.machine.outages()
+    }
+
+    pub async fn record_outage(&self, range: TimeRange) -> Result<(), MetaError> {
+        self.require(Feature::ReplacedSamples)?;
+        self.change(Command::RecordOutage(Outage { from_ms: range.start_ms, to_ms: range.end_ms })).await.map(drop)
     }
 }

@@ -30,6 +30,10 @@ pub(super) struct StoredSlice {
 impl Pass<'_> {
     pub(super) async fn first_gaps(&self) -> Result<StoredGaps, ReplayError> {
         let mut gaps = self.read_gaps().await?;
+        if !self.job.ignores_outages {
+            gaps.add_outages(self.app, self.plan, self.history).await?;
+        }
+
         // A live rule has read the same holes, and a repair only adds late samples to that.
         if !self.job.is_repair() {
             for (name, skipped) in self.skipped_by_earlier_jobs() {

@@ -25,7 +25,7 @@ use super::pass::Pass;
 use super::retries::{PAUSE_MIN, STALL_MAX, Stalls};
 use super::{fill, plan, replace, rule_ages, skipped};
 use crate::App;
-use crate::alerting::replay::{ClusterHistory, context, on_own_thread};
+use crate::alerting::replay::{ClusterHistory, context, on_own_thread, start_recording_outages};
 
 /// How long a job runs before it lets the job of another tenant run.
 const TURN: Duration = Duration::from_secs(60);
@@ -55,6 +55,7 @@ struct Worker {
 /// Starts the worker, which runs until the node shuts down.
 pub(crate) fn start(app: &Arc<App>, led: Arc<OwnedPartitions>) -> prometheus::Result<()> {
     rule_ages::start(app, Arc::clone(&led));
+    start_recording_outages(app);
 
     let registry = &app.registry;
     let worker = Worker {

@@ -1,4 +1,4 @@
-//! Finds the times for which a tenant's raw samples may be missing, from its manifests and its retention.
+//! Finds the times for which a tenant's raw samples may be missing, from its manifests, its retention and the outages.
 
 use std::sync::Arc;
 
@@ -6,11 +6,13 @@ use pharos_memory::MemoryKind;
 use pharos_model::causes::with_causes;
 use pharos_model::selector::names_of;
 use pharos_model::{Matcher, TenantId, TimeRange, TimestampMs};
-use pharos_rules::replay::{Gap, GapKind, Gaps, IncompleteSlots, Plan, ReplayError, selects_metric};
+use pharos_rules::replay::{
+    Gap, GapKind, Gaps, History, IncompleteSlots, OutageHoles, Plan, ReplayError, selects_metric,
+};
 use pharos_storage::manifest::Manifest;
 use pharos_storage::retention::{ExpiryWatermarks, PastDeletions, SeriesRetention};
 
-use super::replay_error;
+use super::{outages, replay_error};
 use crate::{App, IndexRequest};
 
 /// If the tenant has a sample that is this recent, other nodes are not asked for a newer one.
@@ -23,6 +25,7 @@ pub(crate) struct StoredGaps {
     skipped: Vec<(String, TimeRange)>,
     expired: ExpiryWatermarks,
     deleted: PastDeletions,
+    holes: OutageHoles,
     /// The time up to which an earlier release may have removed any sample.
     unrecorded_until_ms: Option<TimestampMs>,
     retention: Arc<SeriesRetention>,
@@ -53,6 +56,7 @@ impl StoredGaps {
             skipped: Vec::new(),
             expired: ExpiryWatermarks::from_manifests(manifests.iter().map(|manifest| &**manifest)),
             deleted: PastDeletions::from_manifests(manifests.iter().map(|manifest| &**manifest)),
+            holes: OutageHoles::default(),
             unrecorded_until_ms,
             retention: policy.of_tenant(tenant),
             stored: stored.map(|stored| TimeRange::new(stored.start_ms, stored.end_ms.min(app.clock.settled_ms()))),
@@ -65,6 +69,7 @@ impl StoredGaps {
         self.of_all_series.sort_by_key(|gap| (gap.kind, gap.range.start_ms, gap.range.end_ms));
         self.of_all_series.dedup();
         self.skipped.extend_from_slice(&earlier.skipped);
+        self.holes.clone_from(&earlier.holes);
         self
     }
 
@@ -86,6 +91,17 @@ impl StoredGaps {
 
     pub(crate) fn ignore_deletions(&mut self) {
         self.deleted = PastDeletions::default();
+    }
+
+    /// Adds the outages that have left holes in the input of a plan.
+    pub(crate) async fn add_outages(
+        &mut self,
+        app: &App,
+        plan: &Plan,
+        history: &dyn History,
+    ) -> Result<(), ReplayError> {
+        self.holes = OutageHoles::find(plan, &outages::known(app), history).await?;
+        Ok(())
     }
 
     pub(crate) fn add_skipped(&mut self, metric: &str, periods: &[TimeRange]) {
@@ -110,10 +126,10 @@ impl StoredGaps {
         skipped.map(|(_, range)| Gap { kind: GapKind::Skipped, range: *range }).chain(expired).collect()
     }
 
-    /// Returns the deleted times of a selector, without those for which the replay itself computes its metric.
+    /// Returns the deletions and the holes of a selector, without the times for which the replay computes its metric.
     fn not_computed_again(&self, matchers: &[Matcher], plan: &Plan, begun_ms: TimestampMs) -> Vec<Gap> {
         let deleted = self.deleted.of_selector(matchers).into_iter().map(|range| Gap { kind: GapKind::Deleted, range });
-        let mut gaps: Vec<Gap> = deleted.collect();
+        let mut gaps: Vec<Gap> = deleted.chain(self.holes.of_selector(matchers).iter().copied()).collect();
 
         if !gaps.is_empty()
             && let Some([name]) = names_of(matchers)

@@ -16,6 +16,9 @@ use crate::output::Output;
 use crate::{confirm, eprint_line, print_line};
 
 const REPLACE_PATH: &str = "rules/backfills/replace";
+/// The flags with which a job computes times that it would skip, and their parameters.
+const IGNORE_FLAGS: [(&str, &str); 3] =
+    [("ignore-expired", "ignore_expired"), ("ignore-deleted", "ignore_deleted"), ("ignore-outages", "ignore_outages")];
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the node may fail to respond before the command gives up. The job continues regardless.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
@@ -76,6 +79,11 @@ pub(super) fn command() -> Command {
             "Trust times whose samples were imported again after they expired, or that an earlier release stored.",
         ))
         .arg(switch("ignore-deleted").requires("file").help("Compute results without the samples that were deleted."))
+        .arg(
+            switch("ignore-outages")
+                .requires("file")
+                .help("Compute results without the samples that outages have cost."),
+        )
         .arg(switch("detach").help("Print the job's id, and do not wait for the job."))
         .arg(switch("list").help("List the tenant's jobs."))
         .arg(Arg::new("wait").long("wait").value_name("ID").help("Show the progress of a job until it ends."))
@@ -103,7 +111,7 @@ pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<
 async fn run_file(client: &Client, file: &Path, matches: &ArgMatches) -> anyhow::Result<()> {
     let mut form = request::file_form(matches, file, file)?;
     form.extend(request::options(matches, &["since", "start", "end"]));
-    for (flag, parameter) in [("ignore-expired", "ignore_expired"), ("ignore-deleted", "ignore_deleted")] {
+    for (flag, parameter) in IGNORE_FLAGS {
         form.extend(matches.get_flag(flag).then(|| (parameter, "true".to_owned())));
     }
 

@@ -44,9 +44,18 @@ async fn start(app: &Arc<App>, tenant: TenantId, params: &Params, mode: Backfill
     let file = params.get("file").unwrap_or_default();
     let ignores_expiry = params.flag("ignore_expired")?;
     let ignores_deletions = params.flag("ignore_deleted")?;
+    let ignores_outages = params.flag("ignore_outages")?;
 
-    let request =
-        backfill::Request { tenant, file, rules: rules.into(), range, mode, ignores_expiry, ignores_deletions };
+    let request = backfill::Request {
+        tenant,
+        file,
+        rules: rules.into(),
+        range,
+        mode,
+        ignores_expiry,
+        ignores_deletions,
+        ignores_outages,
+    };
     let (job, warnings) = backfill::prepare(app, request).await?;
     let job = Arc::new(job);
     let jobs = app.node.meta().change_backfill(BackfillChange::Create(Arc::clone(&job))).await?;

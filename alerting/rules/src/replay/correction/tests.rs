@@ -168,3 +168,13 @@ fn a_repair_plans_more_rules_than_a_file_may_have() {
     assert_eq!(planned(true), Ok(1001));
     assert!(planned(false).unwrap_err().contains("split the file"));
 }
+
+#[tokio::test]
+async fn an_outage_is_skipped_while_a_range_reads_it_but_by_a_repair_only_while_it_lasts() {
+    let outage =
+        |length_ms: i64| vec![Gap { kind: GapKind::Outage, range: TimeRange::new(FIRST_MS, FIRST_MS + length_ms) }];
+    Job { gaps: outage(MINUTE_MS), ..Job::default() }.check(COPY, "2222222", "1_11111", "1_11112").await;
+    Job { gaps: outage(25_000), ..Job::default() }.check(COPY, "2222222", "1_11111", "1222222").await;
+    let repair = Job { gaps: outage(MINUTE_MS), is_automatic: true, ..Job::default() };
+    repair.check(COPY, "2222222", "1_11111", "1_22222").await;
+}

@@ -1,0 +1,49 @@
+//! Copies the outages that have ended to the metadata, because the gaps of nodes are forgotten after minutes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_model::causes::with_causes;
+use pharos_model::supervisor::Need;
+use pharos_model::{Feature, Layout, Periods, TenantId, TimeRange};
+use tracing::debug;
+
+use crate::App;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+/// By this time after the end of a gap, no relapse can extend it, and peers have told whether they worked meanwhile.
+const SETTLED_MS: i64 = 60_000;
+
+/// Returns all outages, including those that are not recorded yet.
+pub(super) fn known(app: &App) -> Periods {
+    let mut outages = app.node.meta().outages();
+    outages.insert_all(recent(app));
+    outages
+}
+
+fn recent(app: &App) -> Vec<TimeRange> {
+    let gaps = app.node.gaps_of(&TenantId::anonymous(), || Layout::all(app.node.cluster.partitions()));
+    gaps.iter().filter(|gap| gap.is_lasting()).map(|gap| TimeRange::new(gap.from_ms, gap.to_ms)).collect()
+}
+
+/// Starts the task, which runs until the node shuts down.
+pub(crate) fn start(app: &Arc<App>) {
+    app.tasks.spawn("outages", Need::Optional, Arc::clone(app), run);
+}
+
+async fn run(app: Arc<App>) {
+    let cluster = &app.node.cluster;
+    loop {
+        pharos_tick::tick(CHECK_INTERVAL).await;
+        if !cluster.supports(Feature::ReplacedSamples) || !cluster.meta_group().status().is_leader {
+            continue;
+        }
+
+        for outage in recent(&app) {
+            let is_new = outage.end_ms + SETTLED_MS <= app.clock.now_ms() && app.node.meta().outages().insert(outage);
+            if is_new && let Err(error) = app.node.meta().record_outage(outage).await {
+                debug!(error = with_causes(&error), "cannot record an outage, retrying");
+            }
+        }
+    }
+}

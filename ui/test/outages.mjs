@@ -19,6 +19,7 @@ const NOTHING = /No (alerts|alerting rules|rules|targets|jobs|metrics|series|dat
 /** For each page: its parameters, what it shows while the cluster has a quorum, and what it shows without one. */
 const PAGES = {
   "query?g0.expr=count(up)": ["1 series", partial("1 series")],
+  "query?g0.expr=count(up)&g0.tab=plan": [/Result series[^]*\sup\s+3\s/, partial("Result series[^]*\\sup\\s+3\\s")],
   "sql?query=SELECT DISTINCT job FROM up": ["1 row", NO_QUORUM],
   "explore?metric=up": ["3 series", partial("3 series")],
   "tsdb-status": ["Metrics with the most series", NO_QUORUM],
@@ -155,6 +156,14 @@ await onEveryPage("no page shows zero or none without a quorum", async (page, { 
   if (!/(runbooks|docs)$/.test(page.url())) assert.doesNotMatch(await page.innerText("main"), NOTHING);
 });
 await inTab("no alert can be silenced without a quorum", "alerts", (page) => page.getByRole("button", { name: "Silence", disabled: true }).first().waitFor());
+await inTab("a disabled button stays on one line", "notifications", async (page) => {
+  const button = page.getByRole("button", { name: "Silence", disabled: true }).first();
+  assert.equal(await button.evaluate((it) => getComputedStyle(it).whiteSpace), "nowrap");
+});
+await inTab("the nodes that are down share one note on the store page", "store", async (page) => {
+  await shows(page, "no shipping status from node");
+  assert.equal(await page.locator(".note", { hasText: "no shipping status from node" }).count(), 1);
+});
 await inTab("a lost quorum is one message", "cluster", async (page) => {
   await shows(page, "is not responding");
   assert.equal(await page.locator(".note", { hasText: /quorum|down|not responding/ }).count(), 1);

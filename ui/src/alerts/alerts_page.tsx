@@ -58,12 +58,17 @@ export function AlertsPage() {
 
 function Problems({ rules, alertmanager }: Overview) {
   if (rules.error && alertmanager.error) return <Note kind="error">The alerts cannot be loaded, so any that are listed may be out of date: {rules.error}</Note>;
-  const failing = rules.data?.flatMap((group) => group.rules).filter(({ health }) => health === "err").length;
+  const all = rules.data?.flatMap((group) => group.rules) ?? [];
+  const failing = all.filter(({ health }) => health === "err").length;
+  const held = all.filter(({ inputHealth }) => inputHealth === "held").length;
   return <>
     {rules.error && <Note kind="error">The rules cannot be loaded, and may not be running. {alertmanager.data?.isConfigured && "These are the alerts that the Alertmanager still has. "}
       <a href="rules">View the error</a></Note>}
     {alertmanager.error && <Note kind="error">Posted alerts, silences and notifications cannot be loaded: {alertmanager.error}</Note>}
-    {!rules.error && Boolean(failing) && <Note kind="warning">{many(failing ?? 0, "alerting rule")} cannot be evaluated. <a href="rules?failing=1">View the errors</a></Note>}
+    {!rules.error && failing > 0 && <Note kind="warning">{many(failing, "alerting rule")} cannot be evaluated. <a href="rules?failing=1">View the errors</a></Note>}
+    {!rules.error && held > 0 && <Note kind="warning">
+      Samples are missing, so some alerts of {many(held, "rule")} neither start nor end yet. <a href="rules">View the reasons</a>
+    </Note>}
   </>;
 }
 

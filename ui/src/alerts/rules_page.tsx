@@ -116,7 +116,7 @@ function RuleRow({ group, rule, unmatched }: { group: Group; rule: Rule; unmatch
       <ExpressionLink expr={rule.query} />
       {isAlert && <div class="rule-line"><span class="soft">{waits(rule)}</span> <BacktestLink group={group} rule={rule} /></div>}
       <Annotations annotations={rule.annotations} />
-      <RuleNotes rule={rule}><a href={queryAddress({ expr: rule.query, tab: "plan" })}>Explain</a></RuleNotes>
+      <RuleNotes rule={rule}><a href={queryAddress({ expr: rule.query, tab: "plan" })}>View the query plan</a></RuleNotes>
       {unmatched.map((one) => <Note key={one} kind="info">
         <code>{one}</code> has matched no series of this tenant in the last hour. Check its spelling, unless it matches only during a fault.
       </Note>)}

@@ -9,6 +9,6 @@ export function SilenceLink({ labels, text = "Silence" }: { labels: Labels; text
   const { alertmanager } = useContext(AlertOverview);
   const obstacle = useContext(SilenceObstacle);
   if (!may("admin") || alertmanager.data?.isConfigured === false) return null;
-  if (obstacle) return <button type="button" disabled title={obstacle}>{text}</button>;
+  if (obstacle) return <button type="button" class="button" disabled title={obstacle}>{text}</button>;
   return <a class="button" href={`silences?${new URLSearchParams({ filter: selector(labels) })}`}>{text}</a>;
 }

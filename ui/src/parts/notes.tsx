@@ -9,17 +9,22 @@ const withManualLinks = (message: string) => splitAtMentions(message).map(({ tex
 /** Messages of the server put commands in backticks. Other backticks may be part of a quoted query, so they stay. */
 const withCommands = (text: string) => text.split(/`(pharos [^`]+)`/).map((part, at) => (at % 2 ? <code key={at}>{part}</code> : withManualLinks(part)));
 
+function Message({ text }: { text: string }) {
+  return <>{withCommands(withNodeNames(text, useContext(KnownNodes)))}</>;
+}
+
 export function Note({ kind, children }: { kind: "error" | "warning" | "info"; children: ComponentChildren }) {
-  const nodes = useContext(KnownNodes);
   return <div class={`note ${kind}`} role={kind === "error" ? "alert" : undefined}>
-    {toChildArray(children).map((child) => (typeof child === "string" ? withCommands(withNodeNames(child, nodes)) : child))}
+    {toChildArray(children).map((child, at) => (typeof child === "string" ? <Message key={at} text={child} /> : child))}
   </div>;
 }
 
+/** Messages of one kind share a note, because an outage causes one for each node that is down. */
 export function Warnings({ warnings = [], infos = [] }: { warnings?: string[] | undefined; infos?: string[] | undefined }) {
+  const lines = (texts: string[]) => texts.map((text) => <div key={text} class="note-line"><Message text={text} /></div>);
   return <>
-    {warnings.map((text) => <Note key={text} kind="warning">{text}</Note>)}
-    {infos.map((text) => <Note key={text} kind="info">{text}</Note>)}
+    {warnings.length > 0 && <Note kind="warning">{lines(warnings)}</Note>}
+    {infos.length > 0 && <Note kind="info">{lines(infos)}</Note>}
   </>;
 }
 

@@ -19,17 +19,18 @@ export function StorePage() {
   const own = usePolled(async () => (canRead("cluster") ? ownMetrics() : undefined), EVERY_MS);
   const shipped = usePolled(async () => (canRead("cluster") ? shipping() : undefined), EVERY_MS);
   const all = files.data ?? [];
+  const listing = { data: files.data, error: files.error && `Cannot list the data files: ${files.error}` };
   return <>
-    <PageHead title="Store" polled={canRead("tenant") ? files : shipped}>{canRead("tenant") && tenant() && <span class="soft grow">data files of tenant <span class="mono">{tenant()}</span></span>}</PageHead>
+    <PageHead title="Store" polled={canRead("tenant") ? listing : shipped}>{canRead("tenant") && tenant() && <span class="soft grow">data files of tenant <span class="mono">{tenant()}</span></span>}</PageHead>
     {own.error && !files.error && <Note kind="error">Cannot load the node's metrics: {own.error}</Note>}
     {shipped.error && canRead("tenant") && !files.error && <Note kind="error">Cannot load the state of WAL shipping: {shipped.error}</Note>}
     <Warnings warnings={own.data && warnings(own.data)} />
-    <Warnings warnings={shipped.data && shippingWarnings(shipped.data)} />
     {all.length > 0 && <><Summary blocks={all} /><Levels blocks={all} /></>}
     {files.data?.length === 0 && !files.error && <div class="card"><Empty title="No data files yet">The most recent one to three hours of samples are held in memory and in the WAL.</Empty></div>}
     {shipped.data && !shipped.error && <section class="card">
       <div class="card-head"><h2>Newest samples</h2> <span class="soft">of all tenants, on all nodes</span></div>
       <Fields data={shippingFields(shipped.data)} mono={false} />
+      <Warnings warnings={shippingWarnings(shipped.data)} />
     </section>}
     {own.data && <>
       <div class="columns">

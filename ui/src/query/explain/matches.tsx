@@ -1,6 +1,6 @@
 /** Shows the operands of a binary operator side by side, grouped by matching labels. */
 import { useEffect, useState } from "preact/hooks";
-import { post } from "../../api/client";
+import { postOrPartial } from "../../api/partial";
 import { count, many } from "../../lib/numbers";
 import { Note } from "../../parts/notes";
 import { Pill } from "../../parts/pill";
@@ -13,7 +13,7 @@ const GROUPS_MAX = 20;
 const SERIES_MAX = 5;
 
 async function seriesOf(query: string, time: number | undefined, signal: AbortSignal): Promise<InstantSeries[]> {
-  const { data } = await post<InstantData>("query", { query, time, limit: EXPLAINED_MAX }, signal);
+  const { data } = await postOrPartial<InstantData>("query", { query, time, limit: EXPLAINED_MAX }, signal);
   return hasSeries(data) ? data.result : [];
 }
 

@@ -1,7 +1,8 @@
 /** Lists the subexpressions of a query with a description and a series count, so that users can find the one that misbehaves. */
 import { Fragment } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { get, post } from "../../api/client";
+import { get } from "../../api/client";
+import { postOrPartial } from "../../api/partial";
 import type { Part } from "../../editor/parts";
 import { count } from "../../lib/numbers";
 import { labelUses, type LabelUse } from "../../metrics/api";
@@ -24,7 +25,7 @@ interface Size {
 async function sizeOf({ text, isRange }: Part, time: number | undefined, signal: AbortSignal): Promise<Size> {
   // `last_over_time` returns the same series without transferring all of their samples.
   const query = isRange ? `last_over_time(${text})` : text;
-  const { data } = await post<InstantData>("query", { query, time, limit: EXPLAINED_MAX }, signal);
+  const { data } = await postOrPartial<InstantData>("query", { query, time, limit: EXPLAINED_MAX }, signal);
   const isCut = hasSeries(data) && data.result.length === EXPLAINED_MAX;
   return hasSeries(data) ? { text: `${isCut ? "over " : ""}${count(data.result.length)}`, labels: labelUses(data.result.map((series) => series.metric)) } : { text: data.resultType, labels: [] };
 }

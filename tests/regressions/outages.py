@@ -5,8 +5,9 @@ import os
 import select
 import socket
 import socketserver
+import threading
 import time
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from alerts import webhook
@@ -48,8 +49,13 @@ def start(
     external=(),
     bucket=None,
     inhibitions=(),
+    zones=0,
+    more_flags=(),
 ):
-    """`repeat` is the `repeat_interval` of the built-in Alertmanager, `external` has the addresses of others, and `bucket` mocks S3."""
+    """`repeat` is the `repeat_interval` of the built-in Alertmanager, `external` has the addresses of others, and `bucket` mocks S3.
+
+    The nodes are dealt to so many `zones` in turn.
+    """
     (group.folder / "rules.yml").write_text(rule_file)
     (group.folder / "alertmanager.yml").write_text(webhook(receiver, inhibit_rules=inhibitions, group_by=["..."], repeat_interval=repeat))
     timing = {"scrape_interval": interval, "evaluation_interval": interval}
@@ -63,9 +69,11 @@ def start(
         "--cluster.name=test",
         f"--cluster.initial-nodes={','.join(addresses.values())}",
     ]
-    common += [f"--cluster.partitions={partitions}", f"--alertmanager.config.file={group.folder}/alertmanager.yml"]
+    common += [f"--cluster.partitions={partitions}", f"--alertmanager.config.file={group.folder}/alertmanager.yml", *more_flags]
     variables = environment(group.folder, bucket, **STATIC_KEYS) if bucket else None
     flags = [[f"--cluster.listen-address={own}", f"--cluster.advertise-address={advertised}"] for own, advertised in addresses.items()]
+    if zones:
+        flags = [[*own, f"--cluster.zone=z{at % zones}"] for at, own in enumerate(flags)]
     nodes = [group.pharos(pharos, *common, *own, config=config, environment=variables) for own in flags]
     return [node.ready() for node in nodes]
 
@@ -113,6 +121,35 @@ def revive(nodes):
         node.start()
     for node in nodes:
         node.ready()
+
+
+@contextmanager
+def repeating(action, pause):
+    """Runs `action` in the background, with `pause` seconds between the calls."""
+    stop = threading.Event()
+
+    def run():
+        while not stop.is_set():
+            action()
+            stop.wait(pause)
+
+    thread = threading.Thread(target=run)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+
+
+def accepts_calls(node):
+    address = next(flag for flag in node.command if flag.startswith("--cluster.listen-address="))
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", int(address.rpartition(":")[2]))) == 0
+
+
+def node_id(cluster, node):
+    return next(it["id"] for it in cluster["nodes"] if f"--cluster.advertise-address={it['peer']}" in node.command)
 
 
 class Relay(socketserver.ThreadingTCPServer):

@@ -28,6 +28,9 @@ ignore_without openssl tests/regressions/test_secrets.py
 ignore_without openssl tests/regressions/test_tls.py
 ignore_without prometheus tests/regressions/test_failover.py
 ignore_without prometheus-alertmanager tests/regressions/test_failover.py
+for program in prometheus prometheus-alertmanager; do
+	ignore_without "$program" tests/regressions/test_outages_beside_prometheus.py
+done
 ignore_without prometheus tests/regressions/test_usage.py::test_senders_see_no_failure_if_everything_is_dropped
 ignore_without prometheus tests/regressions/test_views.py::test_two_clusters_and_a_prometheus_agree_with_their_union
 ignore_without promtool tests/regressions/test_import.py

@@ -2,18 +2,32 @@
 
 import json
 import signal
-import socket
+import socketserver
 import threading
 import time
-from contextlib import contextmanager
+from contextlib import suppress
 
 import pytest
 from alerts import Receiver, serving
 from mocks import Response, mock_fixture  # noqa: F401
 from nodes import status
-from outages import ANNOTATION, PATIENCE, exposition, job, kill, notifications, revive, rules_of, start, wait_for_evaluations
+from outages import (
+    ANNOTATION,
+    PATIENCE,
+    accepts_calls,
+    exposition,
+    job,
+    kill,
+    node_id,
+    notifications,
+    repeating,
+    revive,
+    rules_of,
+    start,
+    wait_for_evaluations,
+)
 from samples import compressed, now, series, total, write
-from servers import eventually
+from servers import eventually, free_port
 
 TARGETS = 12
 HEARTBEAT = {"alert": "Heartbeat", "expr": "vector(1)"}
@@ -31,25 +45,6 @@ def rule_file(*groups):
 
 def notified(receiver, state):
     return sorted(alert["labels"]["alertname"] for alert in notifications(receiver) if alert["status"] == state)
-
-
-@contextmanager
-def repeating(action, pause):
-    """Runs `action` in the background, with `pause` seconds between the calls."""
-    stop = threading.Event()
-
-    def run():
-        while not stop.is_set():
-            action()
-            stop.wait(pause)
-
-    thread = threading.Thread(target=run)
-    thread.start()
-    try:
-        yield
-    finally:
-        stop.set()
-        thread.join()
 
 
 class Sender:
@@ -123,16 +118,6 @@ def test_a_node_in_a_crash_loop_silences_no_alert_and_keeps_no_heartbeat_going(g
 
     revive([looping])
     eventually("the heartbeat resumes", lambda: len(receiver.notified("Heartbeat", "firing")) > heartbeats, PATIENCE)
-
-
-def accepts_calls(node):
-    address = next(flag for flag in node.command if flag.startswith("--cluster.listen-address="))
-    with socket.socket() as client:
-        return client.connect_ex(("127.0.0.1", int(address.rpartition(":")[2]))) == 0
-
-
-def node_id(cluster, node):
-    return next(it["id"] for it in cluster["nodes"] if f"--cluster.advertise-address={it['peer']}" in node.command)
 
 
 @pytest.mark.long
@@ -238,3 +223,43 @@ def test_a_restarted_survivor_still_inhibits_and_shows_why_a_target_is_down(grou
     assert "503" in receiver.notified("Down", "firing")[0]["annotations"][ANNOTATION]
     (target,) = nodes[0].data("/api/v1/targets")["activeTargets"]
     assert target["health"] == "down" and "503" in target["lastError"]
+
+
+class Hog(socketserver.ThreadingTCPServer):
+    """Once it is active, it sends more than the memory for bodies of a node with 256 MB, and then stalls."""
+
+    daemon_threads = True
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", free_port()), _HogHandler)
+        self.address = f"127.0.0.1:{self.server_address[1]}"
+        self.is_active = threading.Event()
+
+
+class _HogHandler(socketserver.BaseRequestHandler):
+    server: Hog
+
+    def handle(self):
+        self.server.is_active.wait(PATIENCE)
+        with suppress(OSError):
+            self.request.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 50000000\r\n\r\n" + b"#" * (30 << 20))
+            while self.request.recv(1 << 16):
+                pass
+
+
+@pytest.mark.long
+def test_no_node_pages_for_a_scrape_that_another_has_no_memory_for(group, pharos, mock, receiver):
+    """Rules learned of the cause a few seconds after they had read `up`."""
+    body = ("#" * 1023 + "\n") * (3 << 10)
+    victims = {**job("victim", mock(lambda _: exposition(body)), 4), "scrape_interval": "5s"}
+    groups = [{"name": f"g{at}", "interval": "500ms", "rules": [{"alert": f"Down{at}", "expr": "up{job='victim'} == 0"}]} for at in range(6)]
+    with serving(Hog()) as hog:
+        hogs = {**job("hog", hog, 15), "scrape_interval": "30s", "scrape_timeout": "30s", "body_size_limit": "1GB"}
+        nodes = start(group, pharos, receiver, [victims, hogs], json.dumps({"groups": groups}), more_flags=["--memory.limit=256MB"])
+        eventually("the targets are up", lambda: total(nodes[0], "up{job='victim'}") == 4, PATIENCE)
+        hog.is_active.set()
+        eventually("all have starved", lambda: total(nodes[0], "count(min_over_time(up{job='victim'}[5m]) == 0)") == 4, PATIENCE)
+        for at in range(len(groups)):
+            wait_for_evaluations(nodes[0], f"Down{at}", 2)
+        assert total(nodes[0], "count_over_time(ALERTS[5m])") == 0
+        assert notifications(receiver) == []

@@ -12,6 +12,7 @@ from alerts import Receiver, serving
 from mocks import Response, mock_fixture  # noqa: F401
 from nodes import status
 from outages import (
+    ACTIVE,
     ANNOTATION,
     PATIENCE,
     accepts_calls,
@@ -26,7 +27,7 @@ from outages import (
     start,
     wait_for_evaluations,
 )
-from samples import compressed, now, series, total, write
+from samples import compressed, metric, now, series, total, write
 from servers import eventually, free_port
 
 TARGETS = 12
@@ -242,24 +243,61 @@ class _HogHandler(socketserver.BaseRequestHandler):
     def handle(self):
         self.server.is_active.wait(PATIENCE)
         with suppress(OSError):
-            self.request.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 50000000\r\n\r\n" + b"#" * (30 << 20))
+            self.request.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 50000000\r\n\r\n")
+            piece = b"#" * (1 << 20)
+            for _ in range(30):
+                self.request.sendall(piece)
             while self.request.recv(1 << 16):
                 pass
+
+
+def start_starving(group, pharos, mock, receiver, hog, code=(200,)):
+    """Starts three nodes whose victims the `hog` can starve. Another target responds with the status in `code`."""
+    body = ("#" * 1023 + "\n") * (3 << 10)
+    jobs = [
+        {**job("victim", mock(lambda _: exposition(body)), 4), "scrape_interval": "10s"},
+        {**job("hog", hog, 15), "scrape_interval": "30s", "scrape_timeout": "30s", "body_size_limit": "1GB"},
+        job("app", mock(lambda _: Response(code[0])), 1),
+    ]
+    groups = [{"name": f"g{at}", "interval": "1s", "rules": [{"alert": f"Down{at}", "expr": "up{job!='hog'} == 0"}]} for at in range(6)]
+    nodes = start(group, pharos, receiver, jobs, json.dumps({"groups": groups}), more_flags=["--memory.limit=256MB"])
+    eventually("the targets are up", lambda: total(nodes[0], "up{job!='hog'}") == 5, PATIENCE)
+    return nodes
+
+
+def victim_errors(node):
+    return {it["lastError"] for it in node.data("/api/v1/targets")["activeTargets"] if it["scrapePool"] == "victim"}
 
 
 @pytest.mark.long
 def test_no_node_pages_for_a_scrape_that_another_has_no_memory_for(group, pharos, mock, receiver):
     """Rules learned of the cause a few seconds after they had read `up`."""
-    body = ("#" * 1023 + "\n") * (3 << 10)
-    victims = {**job("victim", mock(lambda _: exposition(body)), 4), "scrape_interval": "5s"}
-    groups = [{"name": f"g{at}", "interval": "500ms", "rules": [{"alert": f"Down{at}", "expr": "up{job='victim'} == 0"}]} for at in range(6)]
     with serving(Hog()) as hog:
-        hogs = {**job("hog", hog, 15), "scrape_interval": "30s", "scrape_timeout": "30s", "body_size_limit": "1GB"}
-        nodes = start(group, pharos, receiver, [victims, hogs], json.dumps({"groups": groups}), more_flags=["--memory.limit=256MB"])
-        eventually("the targets are up", lambda: total(nodes[0], "up{job='victim'}") == 4, PATIENCE)
+        node, *_ = start_starving(group, pharos, mock, receiver, hog)
         hog.is_active.set()
-        eventually("all have starved", lambda: total(nodes[0], "count(min_over_time(up{job='victim'}[5m]) == 0)") == 4, PATIENCE)
-        for at in range(len(groups)):
-            wait_for_evaluations(nodes[0], f"Down{at}", 2)
-        assert total(nodes[0], "count_over_time(ALERTS[5m])") == 0
+        errors = set()
+
+        def have_starved():
+            errors.update(victim_errors(node))
+            return total(node, "count(min_over_time(up{job='victim'}[5m]) == 0)") == 4
+
+        eventually("all have starved", have_starved, PATIENCE)
+        for at in range(6):
+            wait_for_evaluations(node, f"Down{at}", 2)
+        assert total(node, "count_over_time(ALERTS[5m])") == 0, errors
         assert notifications(receiver) == []
+
+
+@pytest.mark.long
+def test_an_emergency_evaluation_pages_for_no_scrape_that_it_has_no_memory_for(group, pharos, mock, receiver):
+    code = [200]
+    with serving(Hog()) as hog:
+        survivor, *dead = start_starving(group, pharos, mock, receiver, hog, code)
+        kill(dead)
+        eventually("the evaluation runs", lambda: metric(survivor, ACTIVE) == 1, PATIENCE)
+        hog.is_active.set()
+        eventually("a target has starved", lambda: any("waiting for the memory" in it for it in victim_errors(survivor)), PATIENCE)
+        wait_for_evaluations(survivor, "Down0", 2)
+        code[0] = 503
+        eventually("the true fault is notified", lambda: "app" in {it["labels"]["job"] for it in notifications(receiver)}, PATIENCE)
+        assert {it["labels"]["job"] for it in notifications(receiver)} == {"app"}

@@ -50,7 +50,8 @@ impl EmergencyStore {
             return Ok(RuleInput { elements: Vec::new(), warnings, doubts: Doubts::default() });
         };
 
-        let doubts = Arc::new(self.auditor.doubts(inputs, at).await?);
+        let starved = self.auditor.starved_targets();
+        let doubts = Arc::new(self.auditor.doubts(inputs, &starved, at).await?);
         // An extra evaluation shows a recorded value early, but only a slot replaces it. One sample could outlast a `for`.
         let timed = rules.iter().find(|id| matches!(plan.rule(**id), Rule::Alerting(rule) if rule.hold_ms > 0));
         let reads_recorded = inputs.iter().any(|input| !input.producers.is_empty());
@@ -62,6 +63,9 @@ impl EmergencyStore {
         }
 
         let mut result = self.replicas.query(expression, at).await?;
+        if !result.elements.is_empty() && !self.auditor.starved_targets().is_subset(&starved) {
+            return Err("this node has just begun to lack the memory or the CPU for a target".to_owned());
+        }
         // A rule that fails is evaluated again soon, and its readers wait for it.
         if let Some(doubt) = result.elements.iter().filter_map(|it| doubts.about(&it.labels)).find(|it| it.is_temporary)
         {

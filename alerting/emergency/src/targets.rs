@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use pharos_ingest::scrape::{Ownership, ScrapeStatus};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, Layout, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
+use pharos_rules::gap::HOLD_MAX_MS;
 use pharos_rules::store::Store;
 use tokio::sync::watch;
 
@@ -195,6 +196,14 @@ impl Surveyor {
         let complete_until = previous.map_or(stopped_at.min(noticed_at - DETECTION_MS), |it| it.complete_until);
         let had_contact = self.targets.had_contact.load(Ordering::Relaxed);
         Ok(Survey { complete_until, had_contact, targets, layout, affected })
+    }
+
+    /// Returns the [`key`] of each target that this node has lately begun to lack the memory or the CPU for.
+    pub(crate) fn starved(&self, tenant: &TenantId, now: TimestampMs) -> HashSet<LabelSet> {
+        let pools = self.scrapes.pools();
+        let active = pools.values().flat_map(|pool| &pool.active).filter(|status| status.target.tenant == *tenant);
+        let starved = active.filter(|status| status.starved_since().is_some_and(|since| now - since <= HOLD_MAX_MS));
+        starved.map(|status| key(&status.target.labels)).collect()
     }
 
     /// Returns the `up` series of the targets that this node has not scraped yet, and since when a stored scrape is current.

@@ -22,7 +22,7 @@ pub const RELAPSE_MS: i64 = 30_000;
 pub(crate) const CATCH_UP_MS: i64 = 120_000;
 /// No gap holds anything back for longer than this after its end, and no failed scrape or write after its start.
 /// Neither is a result withheld for longer while some of its series have current samples.
-pub(crate) const HOLD_MAX_MS: i64 = 300_000;
+pub const HOLD_MAX_MS: i64 = 300_000;
 /// For this long after a gap, it holds back the rules whose series cannot be checked.
 const UNCHECKED_MS: i64 = 30_000;
 /// A gap begins at the last check that found no fault. Samples may still have been stored for this long.

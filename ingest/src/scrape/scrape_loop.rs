@@ -402,7 +402,9 @@ impl ScrapeLoop {
         // Other nodes would take a target that only this node can discover for a removed one.
         let log = self.options.ownership.list_log().filter(|_| !spec.target.is_local);
         let mut hindrance = error.and_then(|error| Hindrance::from_scrape(&error, &spec.config));
-        if self.live.note_starvation(hindrance.is_some_and(|it| it != Hindrance::DefaultLimit), at)
+        let is_starved = hindrance.is_some_and(|it| it != Hindrance::DefaultLimit);
+        if is_starved
+            && self.live.begin_starvation(at)
             && let Some(listener) = &self.options.starvation_listener
         {
             listener.starved(&spec.target, at).await;
@@ -410,6 +412,10 @@ impl ScrapeLoop {
         if let Err(error) = self.appender.append(scrape, log).await {
             warn!(target = spec.target.url_text, %error, "scrape commit failed");
             hindrance = hindrance.or(Hindrance::from_append(&error));
+        }
+        // Until now, rules have read the `up` of the previous scrape.
+        if !is_starved {
+            self.live.end_starvation();
         }
         self.hindered = hindrance.map(|hindrance| HinderedTarget::new(hindrance, &self.options.metrics));
     }

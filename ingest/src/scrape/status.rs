@@ -60,12 +60,16 @@ pub(super) struct TargetState {
 }
 
 impl TargetState {
-    /// Returns whether the starvation begins with this scrape.
-    pub(super) fn note_starvation(&self, is_starved: bool, at: TimestampMs) -> bool {
+    /// Returns false if the previous scrape was starved too.
+    pub(super) fn begin_starvation(&self, at: TimestampMs) -> bool {
         let mut since = self.starved_since.lock();
-        let begins = is_starved && since.is_none();
-        *since = is_starved.then_some(since.unwrap_or(at));
+        let begins = since.is_none();
+        since.get_or_insert(at);
         begins
+    }
+
+    pub(super) fn end_starvation(&self) {
+        *self.starved_since.lock() = None;
     }
 }
 

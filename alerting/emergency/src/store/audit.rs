@@ -15,7 +15,7 @@ use crate::catch_up;
 use crate::coverage::Gap;
 use crate::head::TenantHead;
 use crate::plan::{Plan, PlannedInput, RuleId};
-use crate::targets::{Scraper, Survey, Surveyor, TargetState};
+use crate::targets::{Scraper, Survey, Surveyor, TargetState, key};
 
 /// For how long the rules of a tenant share one survey of its targets.
 const SURVEY_VALIDITY: Duration = Duration::from_secs(1);
@@ -25,6 +25,8 @@ const SCRAPE_WAIT_MAX: Duration = Duration::from_secs(30);
 const RECORDING_GRACE_MS: i64 = 5_000;
 /// How far the timestamps that a target exposes may lag behind its scrapes.
 const TIMESTAMP_LAG_MAX_MS: i64 = 60_000;
+
+const STARVED: &str = "was not scraped, because this node lacks the memory or the CPU";
 
 /// The state that all rule groups of a tenant share.
 #[derive(Debug)]
@@ -104,9 +106,19 @@ impl Auditor {
         }
     }
 
+    /// Returns the targets that only seem to be down, because this node cannot keep up with their scrapes.
+    pub(super) fn starved_targets(&self) -> HashSet<LabelSet> {
+        self.surveyor.starved(&self.head.tenant, self.clock.now_ms())
+    }
+
     /// Returns the results that are in doubt at `at`, and marks the series that have ended as stale in the temporary
     /// head. Fails if the whole rule has to wait.
-    pub(super) async fn doubts(&self, inputs: &[PlannedInput], at: TimestampMs) -> Result<Doubts, String> {
+    pub(super) async fn doubts(
+        &self,
+        inputs: &[PlannedInput],
+        starved: &HashSet<LabelSet>,
+        at: TimestampMs,
+    ) -> Result<Doubts, String> {
         let survey = self.survey().await?;
         let mut doubts = Doubts::default();
         for planned in inputs {
@@ -132,6 +144,11 @@ impl Auditor {
                 if self.replicas.newest(planned.input.matchers.clone(), before).await?.is_empty() {
                     return Err("the series that are absent may be waiting at a sender".to_owned());
                 }
+            }
+
+            let all_series = stored.iter().map(|newest| &newest.labels).chain(first_times.keys());
+            for series in all_series.filter(|series| !starved.is_empty() && starved.contains(&key(series))) {
+                doubts.add(&planned.input, series.clone(), Doubt::new(Effect::HoldsAll, STARVED));
             }
 
             let evidence = Evidence::new(&survey, recordings, first_times, &stored);

@@ -76,6 +76,13 @@ struct Arguments {
     /// Starts the steady part on more than three nodes as if kube-state-metrics had been spread this many days ago.
     #[arg(long)]
     steady_spread_days: Option<u16>,
+    /// Minutes for which the endurance part monitors `--kube-pods` changing pods. It does not run by default, and
+    /// passes `--steady-flag` to Pharos.
+    #[arg(long, default_value_t = 100)]
+    endurance_minutes: u32,
+    /// Hours of samples with which the systems of the endurance part start.
+    #[arg(long, default_value_t = 6)]
+    endurance_history_hours: u32,
     /// Number of series in the selectors part.
     #[arg(long, default_value_t = 1_000_000)]
     selector_series: usize,
@@ -237,6 +244,16 @@ async fn main() -> Result<()> {
                 };
                 dashboards::kube::steady::run(&kinds, folder, &plan).await?;
             }
+            "endurance" => {
+                let plan = dashboards::kube::steady::endurance::Plan {
+                    manifests: std::env::var_os("PHAROS_KUBE_PROMETHEUS").map(PathBuf::from),
+                    pods: arguments.kube_pods,
+                    minutes: arguments.endurance_minutes,
+                    history_hours: arguments.endurance_history_hours,
+                    flags: arguments.steady_flag.clone(),
+                };
+                dashboards::kube::steady::endurance::run(folder, &plan).await?;
+            }
             "queries" => {
                 let figures =
                     queries::run(&kinds, folder, arguments.query_series, arguments.query_rounds, now_ms).await?;
@@ -294,7 +311,7 @@ async fn main() -> Result<()> {
             }
             other => {
                 bail!(
-                    "unknown part `{other}`: remote-write, scrape, disk, history, dashboards, kube-prometheus, steady, queries, selectors, day, cluster, large-head, huge-target, query-node, soak, alerts, rules"
+                    "unknown part `{other}`: remote-write, scrape, disk, history, dashboards, kube-prometheus, steady, endurance, queries, selectors, day, cluster, large-head, huge-target, query-node, soak, alerts, rules"
                 )
             }
         }

@@ -53,10 +53,10 @@ impl Cluster {
         self.series.len()
     }
 
-    /// Returns the series that targets expose, which are those that no rule records.
-    pub(super) fn scraped(&self) -> impl Iterator<Item = (&LabelSet, Shape)> {
-        let all = self.series.iter().map(|series| (&series.label_set, series.shape));
-        all.filter(|(labels, _)| !labels.get_or_empty("__name__").contains(':'))
+    /// Returns the series that targets expose, which are those that no rule records, with the rounds in which they exist.
+    pub(super) fn scraped(&self) -> impl Iterator<Item = (&LabelSet, Shape, &Range<usize>)> {
+        let all = self.series.iter().map(|series| (&series.label_set, series.shape, &series.rounds));
+        all.filter(|(labels, ..)| !labels.get_or_empty("__name__").contains(':'))
     }
 
     /// Returns the number of samples in the first `rounds` rounds, including staleness markers.

@@ -2,6 +2,7 @@
 //!
 //! Each phase adds work: scraping a generated Kubernetes cluster, the rules of kube-prometheus, and its dashboards.
 
+pub mod endurance;
 mod peers;
 mod quota;
 
@@ -23,7 +24,7 @@ use super::MANIFESTS_MISSING;
 use super::expressions::{self, Group, Query};
 use super::pods::{self, PODS_MIN, Pod};
 use super::series::Cluster;
-use super::targets::{SCRAPE_INTERVAL, Targets};
+use super::targets::{Churn, SCRAPE_INTERVAL, Targets};
 use crate::versus::process::{Kind, Server, sum_of};
 use crate::versus::queries::{self, by_series};
 use crate::versus::report::number;
@@ -92,6 +93,28 @@ struct Refreshes {
     failed_queries: usize,
 }
 
+/// The cost of a system during one phase, and the work that it missed.
+struct Measurement {
+    millicores: f64,
+    busiest_millicores: f64,
+    megabytes: f64,
+    scraped_percent: f64,
+    missed_evaluations: f64,
+    failed_evaluations: f64,
+    failed_queries: f64,
+    slowest_refresh_seconds: f64,
+    rates: [f64; RATES.len()],
+}
+
+impl Measurement {
+    /// Returns the figures in the order of the table's columns.
+    fn values(&self) -> impl Iterator<Item = f64> {
+        let costs = [self.millicores, self.busiest_millicores, self.megabytes, self.scraped_percent];
+        let faults = [self.missed_evaluations, self.failed_evaluations, self.failed_queries];
+        costs.into_iter().chain(faults).chain([self.slowest_refresh_seconds]).chain(self.rates)
+    }
+}
+
 struct Workload {
     targets: Targets,
     rule_file: PathBuf,
@@ -103,7 +126,7 @@ struct Workload {
 /// Runs the benchmark, and prints a table for each system.
 pub async fn run(kinds: &[Kind], root: &Path, plan: &Plan) -> Result<()> {
     ensure!(plan.pods >= PODS_MIN && plan.periods > 0, "the steady part needs at least {PODS_MIN} pods and one period");
-    let workload = Workload::start(root, plan).await?;
+    let workload = Workload::start(root, plan.manifests.as_deref(), plan.pods, plan.periods, Churn::NONE).await?;
     println!("{} targets with {} series", workload.targets.count, workload.targets.series);
     for &size in &plan.sizes {
         let before = plan.before.as_deref().map(|program| ("before", Some(program)));
@@ -146,13 +169,17 @@ pub async fn run(kinds: &[Kind], root: &Path, plan: &Plan) -> Result<()> {
 }
 
 impl Workload {
-    async fn start(root: &Path, plan: &Plan) -> Result<Self> {
-        let manifests = plan.manifests.as_deref().context(MANIFESTS_MISSING)?;
+    async fn start(root: &Path, manifests: Option<&Path>, count: usize, periods: u32, churn: Churn) -> Result<Self> {
+        let manifests = manifests.context(MANIFESTS_MISSING)?;
         let rule_file = root.join("rules.yml");
         std::fs::write(&rule_file, expressions::rule_file(manifests)?.to_string())?;
-        let pods = pods::schedule(plan.pods, 1, 1);
-        let targets = Targets::start(&Cluster::new(&pods, pods::machines(plan.pods), 1, 1), plan.pods).await?;
-        Ok(Self { targets, rule_file, dashboards: expressions::dashboards(manifests)?, pods, periods: plan.periods })
+
+        let rounds = churn.rounds();
+        let mut pods = pods::schedule(count, rounds, 1);
+        let targets = Targets::start(&Cluster::new(&pods, pods::machines(count), rounds, 1), count, churn).await?;
+        // Dashboards show the pods that run at the end.
+        pods.retain(|pod| pod.rounds.end == rounds);
+        Ok(Self { targets, rule_file, dashboards: expressions::dashboards(manifests)?, pods, periods })
     }
 
     /// Goes through all phases, and measures those from `first` on. A peer starts with its whole configuration.
@@ -183,8 +210,8 @@ impl Workload {
             }
             if phase >= first {
                 eprintln!("{name}: measuring {phase:?}");
-                let values = self.measure(system, phase).await?;
-                table.add_row([format!("{phase:?}")].into_iter().chain(values.into_iter().map(number)));
+                let measurement = self.measure(system, phase).await?;
+                table.add_row([format!("{phase:?}")].into_iter().chain(measurement.values().map(number)));
             }
         }
         println!("\n## {name}\n{table}");
@@ -197,11 +224,7 @@ impl Workload {
         let failed = sum(&metrics(system).await?, &FAILED);
         println!("{recorded} recorded series, and {failed} failed evaluations since the start");
         println!("every target has at least {fewest} of {due} successful scrapes");
-        // A late scrape may leave the window, so only a gap proves that one is missing.
-        let scrapes = format!("up[{:?}]", window + SCRAPE_INTERVAL);
-        let scrapes = system.queried[0].query("/api/v1/query", &[("query", scrapes)]).await?;
-        let missed: f64 = scrapes.as_array().into_iter().flatten().map(missed_scrapes).sum();
-        println!("{missed} scrapes failed or were missed");
+        println!("{} scrapes failed or were missed", missed_scrapes_within(&system.queried[0], window).await?);
         Ok(())
     }
 
@@ -232,7 +255,7 @@ impl Workload {
         json!({"global": global, "scrape_configs": [self.targets.job], "rule_files": rule_files})
     }
 
-    async fn measure(&self, system: &System, phase: Phase) -> Result<Vec<f64>> {
+    async fn measure(&self, system: &System, phase: Phase) -> Result<Measurement> {
         // Serving the counters costs CPU too, so they are read outside the measurement.
         let before = metrics(system).await?;
         let meters = system.processes().map(Server::cpu_meter).collect::<Result<Vec<_>>>()?;
@@ -254,12 +277,17 @@ impl Workload {
         let megabytes = system.processes().map(Server::anonymous_bytes).sum::<Result<u64>>()? as f64 / 1e6;
         let after = metrics(system).await?;
         let increase = |names: &[&str]| sum(&after, names) - sum(&before, names);
-        let missed = increase(&MISSED);
-        let failed = increase(&FAILED);
-        let mut values =
-            vec![millicores.iter().sum(), busiest, megabytes, scraped_percent, missed, failed, failed_queries, slowest];
-        values.extend(RATES.map(|(_, name)| increase(&[name]) / seconds));
-        Ok(values)
+        Ok(Measurement {
+            millicores: millicores.iter().sum(),
+            busiest_millicores: busiest,
+            megabytes,
+            scraped_percent,
+            missed_evaluations: increase(&MISSED),
+            failed_evaluations: increase(&FAILED),
+            failed_queries,
+            slowest_refresh_seconds: slowest,
+            rates: RATES.map(|(_, name)| increase(&[name]) / seconds),
+        })
     }
 
     /// Refreshes one dashboard in each period. Its queries go to the nodes in turn, as behind a load balancer.
@@ -296,6 +324,13 @@ fn spread_state_metrics(node: &Server, days_ago: u16) -> Result<()> {
     command.args([format!("--start={}", start_ms / 1000), format!("--url={}", node.url(""))]);
     ensure!(command.status()?.success(), "kube-state-metrics cannot be spread");
     Ok(())
+}
+
+async fn missed_scrapes_within(node: &Server, window: Duration) -> Result<f64> {
+    // A late scrape may leave the window, so only a gap proves that one is missing.
+    let scrapes = format!("up[{:?}]", window + SCRAPE_INTERVAL);
+    let scrapes = node.query("/api/v1/query", &[("query", scrapes)]).await?;
+    Ok(scrapes.as_array().into_iter().flatten().map(missed_scrapes).sum())
 }
 
 /// Counts the scrapes between the first and the last sample of a series of `up` that were due and did not succeed.

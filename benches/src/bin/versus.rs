@@ -129,6 +129,9 @@ struct Arguments {
     /// This needs no recorded scrapes.
     #[arg(long)]
     history_pods: Option<NonZeroUsize>,
+    /// Makes the history part measure SLO rules over 4 and 12 weeks, with 15 days of raw samples. It needs 85 days.
+    #[arg(long, conflicts_with = "history_pods")]
+    history_slo: bool,
     /// A further flag of Pharos in the history part, such as `--memory.limit=1GB`. It may be repeated.
     #[arg(long, allow_hyphen_values = true)]
     history_flag: Vec<String>,
@@ -173,6 +176,11 @@ async fn main() -> Result<()> {
     let now_ms = now_ms()?;
     let scrapes_dir = std::env::var_os("PHAROS_SCRAPES").map(PathBuf::from);
     let scrapes = scrapes_dir.clone().unwrap_or_default().join("node_exporter-240x2s.tar.xz");
+    let scenario = match arguments.history_pods {
+        Some(pods) => history::Scenario::Pods(pods),
+        None if arguments.history_slo => history::Scenario::Slo,
+        None => history::Scenario::Hosts(arguments.history_hosts),
+    };
     for part in &arguments.parts {
         let root = tempfile::tempdir()?;
         let folder = root.path();
@@ -189,15 +197,14 @@ async fn main() -> Result<()> {
                 report::print("scraping", &scrape::run(&kinds, folder, arguments.targets, warm, window).await?);
             }
             "disk" | "history" | "dashboards"
-                if scrapes_dir.is_none() && (part != "history" || arguments.history_pods.is_none()) =>
+                if scrapes_dir.is_none() && (part != "history" || matches!(scenario, history::Scenario::Hosts(_))) =>
             {
                 println!("{part}: skipped, PHAROS_SCRAPES is not set")
             }
             "disk" => report::print("at rest", &disk::run(&kinds, folder, &scrapes, now_ms).await?),
             "history" => {
                 let plan = history::Plan {
-                    hosts: arguments.history_hosts,
-                    pods: arguments.history_pods,
+                    scenario,
                     nodes: arguments.history_nodes,
                     with_thanos: !arguments.without.iter().any(|name| name == Kind::Thanos.name()),
                     flags: arguments.history_flag.clone(),

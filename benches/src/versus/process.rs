@@ -26,6 +26,9 @@ const BUSY_PAUSE: Duration = Duration::from_millis(200);
 const PEAK_POLL: Duration = Duration::from_millis(5);
 /// Clock ticks per second in `/proc/PID/stat`. Linux fixes this at 100 for user space.
 const TICKS_PER_SECOND: f64 = 100.0;
+/// The positions of `utime` and `cutime` after the command name in that file. The system time follows each.
+const OWN_CPU_FIELD: usize = 11;
+const CHILDREN_CPU_FIELD: usize = 13;
 
 /// The server software that is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -280,12 +283,8 @@ impl Server {
 
     /// Returns the user and system CPU seconds used so far, including those of the backends.
     pub fn cpu_seconds(&self) -> Result<f64> {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
-        // The command name, in parentheses, may hold spaces.
-        let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-        let ticks: u64 = fields.iter().skip(11).take(2).map(|field| field.parse::<u64>().unwrap_or(0)).sum();
         let of_backends = self.backends.iter().map(Self::cpu_seconds).sum::<Result<f64>>()?;
-        Ok(ticks as f64 / TICKS_PER_SECOND + of_backends)
+        Ok(cpu_seconds_at(self.child.id(), OWN_CPU_FIELD)? + of_backends)
     }
 
     /// Runs `work`, and returns the CPU seconds that the server used meanwhile together with the result.
@@ -362,6 +361,12 @@ impl Server {
     /// Returns the total length of the files below the server's directory whose path `keep` accepts.
     pub fn disk_bytes(&self, keep: &dyn Fn(&Path) -> bool) -> u64 {
         walk(&self.folder, keep)
+    }
+
+    /// Removes the disk cache of Pharos and of its backends. They must be restarted afterwards.
+    pub fn remove_disk_cache(&self) -> Result<()> {
+        let mut caches = self.backends.iter().chain([self]).map(|process| process.folder.join("data/cache"));
+        Ok(caches.try_for_each(|cache| if cache.exists() { fs::remove_dir_all(cache) } else { Ok(()) })?)
     }
 
     /// Replaces the configuration file, and makes the server load it.
@@ -468,6 +473,19 @@ fn spawn(kind: Kind, program: &Path, folder: &Path, port: u16, config: &str, ext
     }
     let log = File::options().create(true).append(true).open(folder.join("log"))?;
     command.stdout(Stdio::null()).stderr(log).spawn().with_context(|| format!("start {}", kind.name()))
+}
+
+/// Returns the CPU seconds of all child processes that this one has waited for.
+pub fn ended_children_cpu_seconds() -> Result<f64> {
+    cpu_seconds_at(std::process::id(), CHILDREN_CPU_FIELD)
+}
+
+fn cpu_seconds_at(process: u32, field: usize) -> Result<f64> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
+    // The command name, in parentheses, may hold spaces.
+    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    let ticks: u64 = fields.skip(field).take(2).map(|field| field.parse::<u64>().unwrap_or(0)).sum();
+    Ok(ticks as f64 / TICKS_PER_SECOND)
 }
 
 fn anonymous_bytes(process: u32) -> Result<u64> {

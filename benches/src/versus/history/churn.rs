@@ -4,11 +4,10 @@ use std::ops::Range;
 
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::DAY_MS;
 use super::load::Workload;
+use super::{DAY_MS, HOUR_MS};
 use crate::versus::data::mix;
 
-pub(super) const HOUR_MS: i64 = 3_600_000;
 const NAMESPACES: usize = 20;
 const REPLICAS: usize = 5;
 const HOSTS: u64 = 60;
@@ -163,6 +162,6 @@ impl Series {
     }
 }
 
-fn parse_labels(text: &str) -> LabelSet {
+pub(super) fn parse_labels(text: &str) -> LabelSet {
     LabelSet::from_pairs(text.split(' ').map(|pair| pair.split_once('=').expect("a label is written as name=value")))
 }

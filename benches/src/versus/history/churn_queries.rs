@@ -5,9 +5,8 @@ use futures::future::try_join_all;
 use pharos_model::TimestampMs;
 use serde_json::Value;
 
-use super::DAY_MS;
-use super::churn::HOUR_MS;
 use super::queries::{SETTLE, store_use};
+use super::{DAY_MS, HOUR_MS};
 use crate::versus::cluster::wait_at_rest;
 use crate::versus::process::{Kind, Server};
 use crate::versus::queries::{by_series, results_agree, seconds};

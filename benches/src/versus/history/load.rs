@@ -1,4 +1,4 @@
-//! Loads the history into the servers by remote write. Pharos imports the hosts as blocks instead, and Thanos reads blocks.
+//! Loads the history into the servers by remote write. Pharos imports most as blocks instead, and Thanos reads blocks.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use pharos_model::{LabelSet, TimestampMs};
 use pharos_tsdb_block::chunk::SeriesSamples;
 use pharos_tsdb_block::{BlockWriter, ulid};
 
-use super::{DAY_MS, Plan};
+use super::{DAY_MS, HOUR_MS, Plan, Scenario};
 use crate::versus::data::{label_fields, series_fields};
 use crate::versus::process::{Kind, Server};
 
@@ -30,7 +30,7 @@ const SEALING_HOSTS: usize = 500;
 /// A request of remote write is sent once it has this size.
 const REQUEST_BYTES: usize = 1 << 20;
 
-/// Generates a history block by block: [`super::series::Hosts`] or [`super::churn::Churn`].
+/// Generates a history block by block: [`super::series::Hosts`], [`super::churn::Churn`] or [`super::slo::Services`].
 pub(super) trait Workload {
     /// Returns the sorted series that have samples in the next block.
     fn begin_block(&mut self, block: &Range<TimestampMs>) -> Vec<LabelSet>;
@@ -47,8 +47,13 @@ pub(super) async fn feed(
 ) -> Result<usize> {
     let mut samples = 0;
     for times in blocks(plan, end_ms) {
+        let is_imported = match plan.scenario {
+            Scenario::Hosts(_) => true,
+            Scenario::Pods(_) => false,
+            Scenario::Slo => times.end - times.start > HOUR_MS,
+        };
         samples += match server.kind {
-            Kind::Pharos if plan.pods.is_none() => as_block(server, workload, &times, plan).await?,
+            Kind::Pharos if is_imported => as_block(server, workload, &times, plan).await?,
             _ => by_remote_write(server, workload, &times).await?,
         };
         println!("{}: {} days to go", server.kind.name(), (end_ms - times.end) / DAY_MS);
@@ -56,11 +61,22 @@ pub(super) async fn feed(
     Ok(samples)
 }
 
-/// Returns the time ranges of the history, divided at multiples of the length of a block.
-pub(super) fn blocks(plan: &Plan, end_ms: TimestampMs) -> impl Iterator<Item = Range<TimestampMs>> {
+/// Returns the time ranges of the history. Those for SLO rules give the files of a running node: one for each day, and
+/// short ones and a head for the last day.
+pub(super) fn blocks(plan: &Plan, end_ms: TimestampMs) -> Vec<Range<TimestampMs>> {
     let first_ms = end_ms - plan.days * DAY_MS;
-    let starts = (first_ms - first_ms % BLOCK_MS..end_ms).step_by(BLOCK_MS as usize);
-    starts.map(move |start_ms| start_ms.max(first_ms)..end_ms.min(start_ms + BLOCK_MS))
+    if plan.scenario != Scenario::Slo {
+        return divided(first_ms..end_ms, BLOCK_MS).collect();
+    }
+
+    let midnight_ms = (end_ms - 2 * HOUR_MS) / DAY_MS * DAY_MS;
+    divided(first_ms / DAY_MS * DAY_MS..midnight_ms, DAY_MS).chain(divided(midnight_ms..end_ms, HOUR_MS)).collect()
+}
+
+/// Divides a time range at the multiples of a length.
+fn divided(times: Range<TimestampMs>, length_ms: i64) -> impl Iterator<Item = Range<TimestampMs>> {
+    let starts = (times.start - times.start % length_ms..times.end).step_by(length_ms as usize);
+    starts.map(move |start_ms| start_ms.max(times.start)..times.end.min(start_ms + length_ms))
 }
 
 /// Writes a later sample to every partition, and waits until that has moved all earlier ones to data files.
@@ -139,7 +155,7 @@ async fn import(server: &Server, block: &Path) -> Result<()> {
 
 /// Waits until the node has compacted nothing for a while, and returns its peak memory in bytes.
 pub(super) async fn wait_until_compacted(server: &Server, plan: &Plan) -> Result<u64> {
-    let quiet_min = if plan.pods.is_some() { QUIET } else { QUIET_AFTER_IMPORT };
+    let quiet_min = if plan.scenario.has_pods() { QUIET } else { QUIET_AFTER_IMPORT };
     let compacted = async {
         let mut done = -1.0;
         let mut quiet = Duration::ZERO;

@@ -5,13 +5,14 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::Plan;
-use crate::versus::process::{Kind, Server, free_address};
+use super::{HOUR_MS, Plan};
+use crate::versus::process::{Kind, Server, ended_children_cpu_seconds, free_address};
+use crate::versus::report::Figure;
 
-/// Uploads the blocks and has them downsampled.
-pub(super) fn fill(plan: &Plan) -> Result<()> {
+/// Uploads the blocks, which have this many samples, and has them downsampled. Returns what that costs.
+pub(super) fn fill(plan: &Plan, samples: f64) -> Result<Vec<Figure>> {
     let store = format!("--objstore.config={}", store_config(plan)?);
     let folder = &plan.folder;
     let path = |flag: &str, path: &Path| format!("{flag}={}", path.display());
@@ -25,21 +26,48 @@ pub(super) fn fill(plan: &Plan) -> Result<()> {
         "--shipper.upload-compacted",
         r#"--label=source="versus""#,
     ])?;
+    std::fs::remove_dir_all(folder.join("blocks"))?;
+
     let work = path("--data-dir", &folder.join("thanos-compact"));
-    run(&["compact", &store, &work, "--consistency-delay=0s", "--http-address=127.0.0.1:0"])
+    let before_seconds = ended_children_cpu_seconds()?;
+    run(&["compact", &store, &work, "--consistency-delay=0s", "--http-address=127.0.0.1:0"])?;
+    let compaction_seconds = ended_children_cpu_seconds()? - before_seconds;
+
+    let listed = run(&["tools", "bucket", "ls", &store, "--output=json", "--exclude-delete"])?;
+    let metas = serde_json::Deserializer::from_slice(&listed).into_iter().collect::<Result<Vec<Value>, _>>()?;
+    let figure = |name: &str, unit, total: f64| Figure {
+        values: [(Kind::Thanos, total / samples)].into(),
+        ..Figure::new(name, unit)
+    };
+    Ok(vec![
+        figure("a sample, index included", "bytes", bytes_at(&metas, 0)),
+        figure("downsampled to 5 minutes, a raw sample", "bytes", bytes_at(&metas, HOUR_MS / 12)),
+        figure("downsampled to 1 hour, a raw sample", "bytes", bytes_at(&metas, HOUR_MS)),
+        figure("compaction, a sample", "CPU-us", compaction_seconds * 1e6),
+    ])
 }
 
-fn run(arguments: &[&str]) -> Result<()> {
+/// Returns the size of all blocks of a resolution.
+fn bytes_at(metas: &[Value], resolution_ms: i64) -> f64 {
+    let blocks = metas.iter().map(|meta| &meta["thanos"]).filter(|it| it["downsample"]["resolution"] == resolution_ms);
+    let files = blocks.filter_map(|block| block["files"].as_array()).flatten();
+    files.filter_map(|file| file["size_bytes"].as_f64()).sum()
+}
+
+/// Returns the standard output of a command of Thanos.
+fn run(arguments: &[&str]) -> Result<Vec<u8>> {
     let output = Command::new(Kind::Thanos.program().context("it is installed")?).args(arguments).output()?;
     ensure!(output.status.success(), "thanos {}: {}", arguments[0], String::from_utf8_lossy(&output.stderr));
-    Ok(())
+    Ok(output.stdout)
 }
 
 pub(super) async fn start(plan: &Plan) -> Result<Server> {
     let address = free_address()?;
     let flags = [&format!("--grpc-address={address}"), "--consistency-delay=0s"];
     let store = Server::start(Kind::ThanosStore, &plan.folder, &store_config(plan)?, &flags).await?;
-    let flags = [&format!("--endpoint={address}"), "--grpc-address=127.0.0.1:0", "--query.timeout=1h"];
+    let endpoint = format!("--endpoint={address}");
+    let mut flags = vec![endpoint.as_str(), "--grpc-address=127.0.0.1:0", "--query.timeout=1h"];
+    flags.extend((!plan.scenario.has_pods()).then_some("--query.auto-downsampling"));
     let mut querier = Server::start(Kind::Thanos, &plan.folder, "", &flags).await?;
     querier.backends = vec![store];
     Ok(querier)

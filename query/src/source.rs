@@ -154,6 +154,10 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
     fn series_bound(&self, _units: &[ReadUnit], _request: &SelectRequest) -> Option<usize> {
         None
     }
+    /// Returns the resolution of the selections in some units, as far as it is known at once. They may turn out coarser.
+    fn known_resolution(&self, _units: &[ReadUnit], _request: &SelectRequest) -> ResolutionRead {
+        ResolutionRead::default()
+    }
     /// Returns one selection for each unit in a prefix of `units`, in order. It returns at least one
     /// selection, and no more than should be held at a time.
     ///

@@ -32,6 +32,7 @@ mod reader;
 pub(crate) use reader::{DataFile, RowReader};
 
 mod cache;
+pub(crate) use cache::MatchingFiles;
 pub use cache::{FILE_CACHE_BYTES_MAX, FileCache};
 
 mod page_cache;

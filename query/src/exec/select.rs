@@ -82,8 +82,13 @@ pub(super) fn selections(
             if planned_epoch.is_some_and(|planned| planned > source.layout_epoch()) {
                 source.refresh_layouts().await.map_err(fail)?;
             }
-            let mut selections =
-                read.waiting(&*clock, source.select(&left, &request, projection)).await.map_err(fail)?;
+
+            // A rule over weeks would otherwise select twice at each evaluation.
+            let widen = |resolution| widening.and_then(|widening| widening.apply(&request, resolution));
+            let known = condensing.map(|_| source.known_resolution(&left, &request)).unwrap_or_default();
+            let widened = widen(known);
+            let first = widened.as_ref().unwrap_or(&request);
+            let mut selections = read.waiting(&*clock, source.select(&left, first, projection)).await.map_err(fail)?;
             // Selecting has brought this worker's layouts up to date. The coordinator did not wait for its own.
             if planned_epoch.is_some_and(|planned| planned < source.layout_epoch()) {
                 return Err(fail(QueryError::OutdatedLayout { worker: None }));
@@ -91,7 +96,8 @@ pub(super) fn selections(
 
             let resolutions = selections.iter().map(|selection| selection.resolution());
             let resolution = resolutions.fold(ResolutionRead::default(), ResolutionRead::and);
-            if let Some(wider) = widening.and_then(|widening| widening.apply(&request, resolution)) {
+            let is_wide_enough = widened.is_some() && resolution.coarsest_ms <= known.coarsest_ms;
+            if !is_wide_enough && let Some(wider) = widen(resolution) {
                 let units = &left[..selections.len()];
                 selections.clear();
                 selections = read.waiting(&*clock, source.select(units, &wider, projection)).await.map_err(fail)?;

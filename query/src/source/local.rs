@@ -207,6 +207,13 @@ impl SeriesSource for Local {
         PartitionReader::series_bound(&readers, request)
     }
 
+    fn known_resolution(&self, units: &[ReadUnit], request: &SelectRequest) -> ResolutionRead {
+        let readers =
+            self.cache.as_ref().and_then(|cache| cache.cached(units.iter().copied().map(ReadUnit::partition)));
+        let known = readers.iter().flatten().filter_map(|reader| reader.known_resolution(request));
+        known.fold(ResolutionRead::default(), ResolutionRead::and)
+    }
+
     async fn select(
         &self,
         units: &[ReadUnit],

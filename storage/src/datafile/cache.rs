@@ -4,6 +4,7 @@
 //! their files by `Arc`, so its limit bounds only the memory retained for later queries. Readers that need an index at
 //! the same time share one load.
 
+mod matching_files;
 mod open_files;
 mod summaries;
 
@@ -16,6 +17,8 @@ use parking_lot::Mutex;
 use pharos_model::TenantId;
 use tracing::warn;
 
+pub(crate) use self::matching_files::MatchingFiles;
+use self::matching_files::MatchingFilesCache;
 use self::open_files::OpenFiles;
 use self::summaries::CachedSummary;
 use super::identity::FileIdentity;
@@ -48,6 +51,7 @@ pub struct FileCache {
     pages: Option<Arc<PageCache>>,
     /// The keys of unreadable downsampled files, each with the manifest version at which the read failed.
     unreadable: Mutex<HashMap<String, u64>>,
+    matching_files: Mutex<MatchingFilesCache>,
 }
 
 #[derive(Debug)]
@@ -75,6 +79,7 @@ impl FileCache {
             disk: None,
             pages: None,
             unreadable: Mutex::default(),
+            matching_files: Mutex::default(),
         }
     }
 

@@ -324,6 +324,10 @@ impl WantedSamples {
 }
 
 impl DataFile {
+    pub(crate) fn key(&self) -> &str {
+        &self.key
+    }
+
     pub(crate) fn index(&self) -> &Index {
         &self.index
     }

@@ -1,5 +1,7 @@
 //! Opens data files for reading, each with the tombstones that apply to it.
 
+mod repeated;
+
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
@@ -140,6 +142,12 @@ impl OpenedFiles {
         with_originals: bool,
     ) -> Result<Self, ReadError> {
         let range = request.range;
+        let lost = manifest.lost_in(range).collect();
+        let key = repeated::key_of(manifest, request, downsampling).filter(|_| !with_originals);
+        if let Some(opened) = key.and_then(|key| Self::as_before(cache, manifest, key)) {
+            return Ok(Self { lost, ..opened });
+        }
+
         // A downsampled file must stay beside its original.
         let matchers = if with_originals { &[][..] } else { &request.matchers[..] };
         let files_of = || {
@@ -152,8 +160,11 @@ impl OpenedFiles {
         loop {
             match Self::open_matching(bucket, cache, manifest, entries.clone(), matchers).await {
                 Ok(opened) => {
-                    let lost = manifest.lost_in(range).collect();
-                    return Ok(Self { with_originals, is_past_raw, lost, ..opened });
+                    let opened = Self { with_originals, is_past_raw, lost, ..opened };
+                    if let Some(key) = key {
+                        opened.keep(cache, manifest, key);
+                    }
+                    return Ok(opened);
                 }
                 Err(error) => {
                     let others = files_of();

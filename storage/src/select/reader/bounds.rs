@@ -5,6 +5,8 @@ use pharos_model::TimeRange;
 use super::PartitionReader;
 use crate::manifest::FileEntry;
 use crate::read::SelectRequest;
+use crate::select::files::OpenedFiles;
+use crate::select::resolution::ResolutionRead;
 
 /// A request for more files than this gets no bound.
 const FILES_MAX: usize = 4;
@@ -22,6 +24,13 @@ impl PartitionReader {
     pub fn has_nothing(&self, request: &SelectRequest) -> bool {
         // The head comes first: see the documentation of the `select` module.
         !self.partition.may_match(request) && self.rows_bound(request, 0) == Some(0)
+    }
+
+    /// Returns the resolution that a selection would have, if a recent one has shown it.
+    pub fn known_resolution(&self, request: &SelectRequest) -> Option<ResolutionRead> {
+        // Whether a downsampled file replaces a raw one depends on the head.
+        request.downsampling.filter(|wanted| wanted.resolution_ms == 0)?;
+        OpenedFiles::known_resolution(&self.cache, self.known_manifest(&request.tenant)?, request)
     }
 
     /// Returns `None` if the range has files that are lost, downsampled or not open.

@@ -89,3 +89,27 @@ async fn a_selection_holds_only_the_indexes_that_match() {
         assert!(of_all_files.memory_bytes() < 2 * of_its_file.memory_bytes(), "{matcher}");
     }
 }
+
+#[tokio::test]
+async fn a_repeated_selection_opens_only_its_matching_files_and_sees_new_ones() {
+    let mut node = churned_node().await;
+    node.cache = Arc::new(FileCache::new(crate::datafile::FILE_CACHE_BYTES_MAX, node.metrics.clone()));
+    let opens = || node.metrics.index_cache_hits.get() + node.metrics.index_cache_misses.get();
+    let select = async |file: i64, start_ms: i64| {
+        let matchers = vec![Matcher::equal("pod", pod(file, 0).as_str())];
+        let before = opens();
+        let selection = node.reader().select(&request(matchers, TimeRange::new(start_ms, i64::MAX))).await.unwrap();
+        (selection.series_count(), opens() - before)
+    };
+
+    assert_eq!(select(3, -2).await, (1, FILES as u64));
+    assert_eq!(select(3, -1).await, (1, 1));
+    assert_eq!(select(3, 4 * BLOCK_MS).await.0, 0);
+    assert_eq!(select(FILES, 0).await.0, 0);
+
+    node.append(&labels(&[("__name__", "up"), ("pod", &pod(FILES, 0))]), (FILES + 1) * BLOCK_MS, 1.0);
+    node.append(&labels(&[("__name__", "up")]), (FILES + 4) * BLOCK_MS, 1.0);
+    node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+    assert_eq!(node.manifest().await.files.len(), FILES as usize + 1);
+    assert_eq!(select(FILES, 0).await.0, 1);
+}

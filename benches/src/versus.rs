@@ -10,6 +10,7 @@ pub mod day;
 pub mod disk;
 mod exporter;
 pub mod history;
+pub mod large_head;
 pub mod process;
 pub mod queries;
 pub mod remote_write;

@@ -8,8 +8,8 @@ use anyhow::{Result, bail};
 use clap::Parser;
 use pharos_benches::versus::process::Kind;
 use pharos_benches::versus::{
-    alerts, cluster, dashboards, day, disk, history, now_ms, queries, remote_write, report, rules, scale, scrape,
-    selectors, soak,
+    alerts, cluster, dashboards, day, disk, history, large_head, now_ms, queries, remote_write, report, rules, scale,
+    scrape, selectors, soak,
 };
 
 /// Sends the same bytes to Pharos and to the installed peers, checks that their results agree, and prints cost ratios.
@@ -18,7 +18,7 @@ struct Arguments {
     /// Parts to run.
     #[arg(long, value_delimiter = ',', default_value = "remote-write,scrape,disk,dashboards,queries,selectors")]
     parts: Vec<String>,
-    /// Servers to skip: prometheus, victoria-metrics.
+    /// Servers to skip: pharos, prometheus, victoria-metrics.
     #[arg(long, value_delimiter = ',')]
     without: Vec<String>,
     /// Number of series in the remote-write part.
@@ -98,9 +98,15 @@ struct Arguments {
     /// Numbers of concurrent requests in the cluster part. Each value is measured in turn.
     #[arg(long, value_delimiter = ',', default_value = "32")]
     cluster_writers: Vec<usize>,
-    /// Numbers of series in the large-head part. Like huge-target and query-node, it does not run by default.
-    #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
-    head_series: Vec<usize>,
+    /// Number of series in the large-head part. Like huge-target and query-node, it does not run by default.
+    #[arg(long, default_value_t = 10_000_000)]
+    head_series: usize,
+    /// Number of Pharos nodes in the large-head part.
+    #[arg(long, default_value = "1")]
+    head_nodes: NonZeroUsize,
+    /// The memory limit of each server in the large-head part, in GiB.
+    #[arg(long, default_value_t = 16.0)]
+    head_memory_gib: f64,
     /// Number of series in the huge-target part.
     #[arg(long, default_value_t = 2_000_000)]
     target_series: usize,
@@ -291,12 +297,12 @@ async fn main() -> Result<()> {
                 report::print("clusters", &cluster::run(folder, &plan, now_ms).await?);
             }
             "large-head" => {
-                for &series in &arguments.head_series {
-                    report::print(
-                        "a large head",
-                        &scale::large_head(&folder.join(series.to_string()), series, now_ms).await?,
-                    );
-                }
+                let plan = large_head::Plan {
+                    series: arguments.head_series,
+                    nodes: arguments.head_nodes.get(),
+                    memory_bytes: (arguments.head_memory_gib * f64::from(1 << 30)) as u64,
+                };
+                report::print("a large head", &large_head::run(&kinds, folder, &plan, now_ms).await?);
             }
             "huge-target" => {
                 report::print("a huge target", &scale::huge_target(folder, arguments.target_series, now_ms).await?)

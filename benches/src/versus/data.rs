@@ -9,14 +9,14 @@ use pharos_model::binary::put_varint;
 /// The number of series of one host.
 pub const SERIES_PER_HOST: usize = 800;
 /// The number of samples per request, which matches the batch size of Prometheus.
-const SAMPLES_PER_REQUEST: usize = 2000;
+pub(super) const SAMPLES_PER_REQUEST: usize = 2000;
 
 /// The number of values of label `x` in [`Fleet::of_one_metric`].
 pub const ONE_METRIC_GROUPS: usize = 100;
 
 /// The pattern in which the values of a series change from round to round.
 #[derive(Clone, Copy, Debug)]
-enum Shape {
+pub(super) enum Shape {
     IntegerCounter,
     FloatCounter,
     Gauge,
@@ -110,20 +110,26 @@ impl Fleet {
     /// Returns the value of a series in a round. Values are deterministic, so that every server receives the same data
     /// and a check can compute what a server must hold.
     pub fn value(&self, series: usize, round: usize) -> f64 {
+        self.shapes[series].value(series, round)
+    }
+}
+
+impl Shape {
+    pub(super) fn value(self, series: usize, round: usize) -> f64 {
         let noise = mix(series as u64, round as u64);
-        match self.shapes[series] {
-            Shape::IntegerCounter => (series % 1000 * 1000 + round * (series % 97 + 1)) as f64 + (noise % 5) as f64,
-            Shape::FloatCounter => ((series % 500 * 100 + round * 15 * 100) as f64 + (noise % 100) as f64) / 100.0,
-            Shape::Gauge => (noise % 1_000_000) as f64 / 1000.0,
-            Shape::Constant => (series % 17) as f64,
-            Shape::Bucket(bucket) => ((bucket + 1) * (series / BOUNDS.len() % 10 + 1) * (round + 1)) as f64,
+        match self {
+            Self::IntegerCounter => (series % 1000 * 1000 + round * (series % 97 + 1)) as f64 + (noise % 5) as f64,
+            Self::FloatCounter => ((series % 500 * 100 + round * 15 * 100) as f64 + (noise % 100) as f64) / 100.0,
+            Self::Gauge => (noise % 1_000_000) as f64 / 1000.0,
+            Self::Constant => (series % 17) as f64,
+            Self::Bucket(bucket) => ((bucket + 1) * (series / BOUNDS.len() % 10 + 1) * (round + 1)) as f64,
         }
     }
 }
 
 /// Returns the shape of a host's series: 40% integer counters, 20% float counters, 10% gauges and 30% constants,
 /// followed by the histogram buckets.
-fn shape(index: usize) -> Shape {
+pub(super) fn shape(index: usize) -> Shape {
     if index >= FIRST_BUCKET {
         return Shape::Bucket(index % BOUNDS.len());
     }
@@ -178,10 +184,6 @@ const POD_LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789a";
 /// Returns the labels of one series of a pod, sorted by name.
 fn pod_labels(pod: usize, metric: usize) -> Vec<(&'static str, String)> {
     let suffix = if matches!(shape(metric), Shape::IntegerCounter | Shape::FloatCounter) { "total" } else { "bytes" };
-    let letters = |count: usize, seed: u64| -> String {
-        let noise = |at: usize| mix(pod as u64, seed + at as u64) as usize % POD_LETTERS.len();
-        (0..count).map(|at| char::from(POD_LETTERS[noise(at)])).collect()
-    };
     vec![
         ("__name__", format!("container_metric_{metric}_{suffix}")),
         ("cluster", format!("prod-{}", pod % 3)),
@@ -189,8 +191,17 @@ fn pod_labels(pod: usize, metric: usize) -> Vec<(&'static str, String)> {
         ("job", "kubelet".to_owned()),
         ("namespace", format!("team-{}", pod % 50)),
         ("node", format!("node-{:04}.example.internal", pod / 50)),
-        ("pod", format!("app-{}-{}-{}", pod % 200, letters(9, 0), letters(5, 100))),
+        ("pod", format!("app-{}-{}", pod % 200, pod_suffix(pod))),
     ]
+}
+
+/// Returns the random end of the name of a pod.
+pub(super) fn pod_suffix(pod: usize) -> String {
+    let letters = |count: usize, seed: u64| -> String {
+        let noise = |at: usize| mix(pod as u64, seed + at as u64) as usize % POD_LETTERS.len();
+        (0..count).map(|at| char::from(POD_LETTERS[noise(at)])).collect()
+    };
+    format!("{}-{}", letters(9, 0), letters(5, 100))
 }
 
 fn label_block(host: usize, index: usize) -> Vec<u8> {

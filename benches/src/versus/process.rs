@@ -372,9 +372,7 @@ impl Server {
     /// Replaces the configuration file, and makes the server load it.
     pub fn reload(&self, config: &str) -> Result<()> {
         fs::write(self.folder.join("config.yml"), config)?;
-        let status = Command::new("kill").args(["-HUP", &self.child.id().to_string()]).status()?;
-        anyhow::ensure!(status.success(), "{} is not running", self.kind.name());
-        Ok(())
+        self.signal("-HUP")
     }
 
     /// Kills the process and starts it again. Returns how long it took to become ready.
@@ -389,6 +387,25 @@ impl Server {
         self.respawn()?;
         self.wait_ready().await?;
         Ok(started.elapsed())
+    }
+
+    /// Shuts the process down and starts it again. Returns how long both took.
+    pub async fn restart(&mut self) -> Result<Duration> {
+        let started = Instant::now();
+        self.signal("-TERM")?;
+        while self.child.try_wait()?.is_none() {
+            anyhow::ensure!(started.elapsed() < READY_TIMEOUT, "{} does not shut down", self.kind.name());
+            tokio::time::sleep(READY_POLL).await;
+        }
+        self.respawn()?;
+        self.wait_ready().await?;
+        Ok(started.elapsed())
+    }
+
+    fn signal(&self, option: &str) -> Result<()> {
+        let status = Command::new("kill").args([option, &self.child.id().to_string()]).status()?;
+        anyhow::ensure!(status.success(), "{} is not running", self.kind.name());
+        Ok(())
     }
 
     fn kill(&mut self) -> Result<()> {

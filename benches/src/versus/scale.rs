@@ -1,4 +1,4 @@
-//! Measures Pharos alone where it is meant to scale: a very large head, a huge target, and a query node.
+//! Measures Pharos alone where it is meant to scale: a huge target and a query node.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::cluster::start_with;
 use super::data::Fleet;
 use super::process::{Kind, Server, free_address};
-use super::remote_write::{INTERVAL_MS, median};
+use super::remote_write::median;
 use super::report::Figure;
 
 const NO_SCRAPES: &str = "global: {}\n";
@@ -19,66 +19,9 @@ const POLL: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(600);
 /// The time that the allocator gets to return freed memory.
 const DECAY: Duration = Duration::from_secs(20);
-const CHECKPOINTS: &str = "pharos_storage_checkpoints_total";
 const FILES_WRITTEN: &str = "prometheus_tsdb_compactions_total";
 const RULE_SECONDS: &str = "prometheus_rule_evaluation_duration_seconds";
 const HEAD_SERIES: &str = "prometheus_tsdb_head_series";
-
-/// Fills one node with `series`, and measures its costs, its restart, and the stalls that checkpoints cause.
-pub async fn large_head(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>> {
-    const ROUNDS: usize = 5;
-    let fleet = Fleet::new(series);
-    let time_of = |round: usize| now_ms - HOUR_MS + round as i64 * INTERVAL_MS;
-    let server = Server::start(Kind::Pharos, root, NO_SCRAPES, &[]).await?;
-    let fill = async {
-        let mut costs = Vec::new();
-        for round in 0..ROUNDS {
-            let (cpu, _) = server.cpu_of(write_round(&server, &fleet, round, time_of(round))).await?;
-            costs.push(cpu * 1e6 / series as f64);
-        }
-        Ok(costs)
-    };
-    let (peak, costs) = server.peak_bytes(fill).await?;
-    sleep(DECAY).await;
-    let memory = server.anonymous_bytes()?;
-    let disk = server.disk_bytes(&|_| true);
-    drop(server);
-
-    let began = Instant::now();
-    let server = Server::start(Kind::Pharos, root, NO_SCRAPES, &["--storage.checkpoint-interval=5s"]).await?;
-    let restart = began.elapsed();
-    ensure!(server.counter(HEAD_SERIES).await? == series as f64, "series are missing after the restart");
-    // The first round after a restart sends labels, so its requests are slower for another reason.
-    write_round(&server, &fleet, ROUNDS, time_of(ROUNDS)).await?;
-    let before = server.counter(CHECKPOINTS).await?;
-    let mut round = ROUNDS;
-    let mut longest = Duration::ZERO;
-    while server.counter(CHECKPOINTS).await? < before + 10.0 {
-        round += 1;
-        longest = longest.max(write_round(&server, &fleet, round, time_of(round)).await?);
-    }
-    let figure = |name: &str, unit, value| Figure::of_pharos(&format!("{series} series: {name}"), unit, value);
-    Ok(vec![
-        figure("anonymous memory per series", "bytes", memory as f64 / series as f64),
-        figure("peak anonymous memory per series", "bytes", peak as f64 / series as f64),
-        figure("local disk per series", "bytes", disk as f64 / series as f64),
-        figure("new series", "CPU-us", costs[0]),
-        figure("sample, median round", "CPU-us", median(&costs[2..])),
-        figure("longest write during 10 checkpoints", "ms", longest.as_secs_f64() * 1e3),
-        figure("ready after kill -9", "s", restart.as_secs_f64()),
-    ])
-}
-
-/// Sends one sample of every series, and returns the latency of the slowest request.
-async fn write_round(server: &Server, fleet: &Fleet, round: usize, ts: i64) -> Result<Duration> {
-    let mut longest = Duration::ZERO;
-    for body in fleet.round(round, ts) {
-        let began = Instant::now();
-        server.write_patiently(body).await?;
-        longest = longest.max(began.elapsed());
-    }
-    Ok(longest)
-}
 
 async fn wait_until(what: &str, holds: impl AsyncFn() -> Result<bool>) -> Result<()> {
     let deadline = Instant::now() + WAIT_MAX;

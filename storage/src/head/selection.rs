@@ -8,6 +8,7 @@ mod copied;
 mod copying;
 mod decoding;
 mod full_chunks;
+mod label_order;
 mod late;
 mod salvage;
 
@@ -163,9 +164,10 @@ impl HeadSelection {
 
     /// Sorts the series by label set, which is the order of rows in a data file.
     pub fn sort_by_labels(&mut self) {
-        let labels = &self.labels;
-        let of = |series: &SelectedSeries| &labels[series.labels_at..][..series.labels_len as usize];
-        self.series.sort_unstable_by(|a, b| pharos_model::labels::cmp_canonical(of(a), of(b)));
+        let labels = self.labels.as_slice();
+        label_order::sort_by_labels(&mut self.series, |series| {
+            &labels[series.labels_at..][..series.labels_len as usize]
+        });
     }
 
     /// Returns the memory usage in bytes, which counts against the query's memory limit.

@@ -13,6 +13,9 @@ use crate::index::{Index, RegexMatches, Undecided};
 use crate::read::{CancelCheck, Projection, ReadError, SampleColumns, SelectRequest};
 use crate::record::SeriesRef;
 
+/// The temporary memory for sorting a series that has a dozen labels, one of them unique.
+const SORTING_BYTES_PER_SERIES: usize = 192;
+
 impl Partition {
     /// Runs `look` on the state, retrying until no expensive pattern is undecided. Appends and other reads continue
     /// while patterns are matched.
@@ -70,6 +73,7 @@ impl Partition {
         };
         drop(state);
 
+        charge.resize(selection.memory_bytes() + selection.len() * SORTING_BYTES_PER_SERIES);
         selection.sort_by_labels();
         charge.resize(selection.memory_bytes());
         selection.with_charge(charge)

@@ -3,9 +3,8 @@
 //! Samples are streamed, so the indexes take most of the memory. Those of the inputs are measured, after the tables that
 //! they have in common are shared. Those of the outputs follow from the distinct series and label values.
 
-use std::collections::HashSet;
-
-use pharos_model::labels::iter_canonical;
+use hashbrown::HashSet;
+use pharos_model::labels::iter_encoded;
 use twox_hash::XxHash3_64;
 
 use super::MergeLimits;
@@ -116,10 +115,9 @@ impl OutputFootprint {
     /// Adds a new series, given its canonical labels.
     pub(super) fn add_series(&mut self, labels: &[u8]) {
         self.bytes += SERIES_BYTES;
-        for label in iter_canonical(labels) {
+        for label in iter_encoded(labels) {
             self.bytes += LABEL_BYTES;
-            let seed = XxHash3_64::oneshot(label.name.as_bytes());
-            if self.labels.insert(XxHash3_64::oneshot_with_seed(seed, label.value.as_bytes())) {
+            if self.labels.insert(XxHash3_64::oneshot(label.encoded)) {
                 // The text exists twice while the index is sorted and encoded.
                 self.bytes += VALUE_BYTES + 2 * label.value.len();
             }

@@ -6,7 +6,7 @@ use parquet::errors::Result;
 use parquet::file::properties::WriterPropertiesPtr;
 use parquet::schema::types::ColumnDescPtr;
 use pharos_model::LabelSet;
-use pharos_model::labels::METRIC_NAME;
+use pharos_model::labels::{METRIC_NAME, iter_encoded};
 
 use super::aggregates::{AGGREGATES, AggregateLists};
 use super::page::{ChunkBuffer, ChunkSink};
@@ -146,14 +146,14 @@ impl RowGroup {
 
     fn append_labels(&mut self, labels: &LabelSet) {
         let mut in_map = false;
-        for label in labels {
-            let value = || ByteArray::from(label.value);
-            if label.name == METRIC_NAME {
+        for label in iter_encoded(labels.as_bytes()) {
+            let value = || ByteArray::from(label.value.to_vec());
+            if label.name == METRIC_NAME.as_bytes() {
                 self.name.push_optional(value(), self.rows % BUFFERED_ROWS);
-            } else if let Ok(i) = self.promoted.binary_search_by(|(name, _)| name.as_str().cmp(label.name)) {
+            } else if let Ok(i) = self.promoted.binary_search_by(|(name, _)| name.as_bytes().cmp(label.name)) {
                 self.promoted[i].1.push_optional(value(), self.rows % BUFFERED_ROWS);
             } else {
-                self.rest_keys.push_repeated(ByteArray::from(label.name), !in_map);
+                self.rest_keys.push_repeated(ByteArray::from(label.name.to_vec()), !in_map);
                 self.rest_values.push_repeated(value(), !in_map);
                 in_map = true;
             }

@@ -151,7 +151,7 @@ impl SampleColumn {
 }
 
 /// Counts in how many rows each label occurs, to decide which labels get a column.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct LabelFrequency {
     rows: u64,
     labels: BTreeMap<String, u64>,

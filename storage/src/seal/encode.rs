@@ -5,6 +5,7 @@
 use std::io::Write;
 
 use pharos_model::TimeRange;
+use pharos_model::labels::{iter_canonical, iter_encoded};
 use tracing::error;
 
 use super::SealError;
@@ -45,10 +46,8 @@ impl BlockFile {
 
     /// Reads and encodes all series. This is CPU-bound.
     fn encode(&self, sink: UploadWriter) -> Result<FileSummary, SealError> {
-        let mut census = LabelFrequency::default();
-        (0..self.series.len()).for_each(|i| census.count(&self.series.labels(i)));
         let columns = FileColumns {
-            labels_with_column: census.labels_with_column(),
+            labels_with_column: self.label_frequency().labels_with_column(),
             start_timestamps: self.series.has_start_timestamps(),
             aggregates: None,
         };
@@ -79,6 +78,22 @@ impl BlockFile {
         Ok(summary)
     }
 
+    /// Counts the series in runs that have the same label names, as those of one metric usually do.
+    fn label_frequency(&self) -> LabelFrequency {
+        let names = |i: usize| iter_encoded(self.series.label_bytes(i)).map(|label| label.name);
+        let mut frequency = LabelFrequency::default();
+        let mut first = 0;
+        for end in 1..=self.series.len() {
+            if end == self.series.len() || !names(end).eq(names(first)) {
+                let rows = (end - first) as u64;
+                let labels = iter_canonical(self.series.label_bytes(first));
+                frequency.count_rows(rows, labels.map(|label| (label.name, rows)));
+                first = end;
+            }
+        }
+        frequency
+    }
+
     fn read(&self, i: usize, cut: &mut Cut, samples: &mut SampleColumns) -> Result<(), ReadError> {
         if self.damage == OnDamage::Fail {
             return self.series.read(i, self.range, samples);
@@ -100,4 +115,29 @@ impl BlockFile {
 struct Cut {
     series: usize,
     range: Option<TimeRange>,
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_model::BlockSpan;
+
+    use super::*;
+    use crate::test_node::{BLOCK_MS, TestNode, labels, tenant};
+
+    #[tokio::test]
+    async fn counting_labels_in_runs_equals_counting_each_series() {
+        let node = TestNode::new();
+        let mut expected = LabelFrequency::default();
+        for (name, label, series) in [("a", "pod", 3), ("b", "pod", 2), ("c", "node", 1), ("d", "pod", 4)] {
+            for number in 0..series {
+                let series = labels(&[("__name__", name), (label, &number.to_string())]);
+                node.append(&series, 0, 1.0);
+                expected.count(&series);
+            }
+        }
+
+        let series = node.partition.select_block(&tenant(), BlockSpan::new(0, BLOCK_MS));
+        let block = BlockFile { key: String::new(), series, range: TimeRange::ALL, damage: OnDamage::Fail };
+        assert_eq!(block.label_frequency(), expected);
+    }
 }

@@ -46,6 +46,8 @@ struct Input {
     row: u32,
     /// The labels of the current row, or `None` after the last row.
     labels: Option<LabelSet>,
+    /// The buffer in which the labels of a row are assembled.
+    label_bytes: Vec<u8>,
 }
 
 /// The row of a series in one downsampled file.
@@ -192,7 +194,7 @@ impl SeriesInOrder {
 impl Input {
     fn new(selected: SelectedFile, left_out: RoaringBitmap) -> Self {
         let reader = RowReader::new(Arc::clone(&selected.file), true, Aggregate::Last);
-        let mut input = Self { selected, reader, left_out, row: 0, labels: None };
+        let mut input = Self { selected, reader, left_out, row: 0, labels: None, label_bytes: Vec::new() };
         input.read_labels();
         input
     }
@@ -211,10 +213,9 @@ impl Input {
             self.row += 1;
         }
         let index = self.selected.file.index();
-        let mut bytes = Vec::new();
         self.labels = ((self.row as usize) < index.len()).then(|| {
-            index.label_bytes(self.row, &mut bytes);
-            LabelSet::from_canonical_trusted(&bytes)
+            index.label_bytes(self.row, &mut self.label_bytes);
+            LabelSet::from_canonical_trusted(&self.label_bytes)
         });
     }
 }

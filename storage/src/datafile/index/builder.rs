@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
+use pharos_model::labels::{EncodedLabel, iter_canonical, iter_encoded};
 use pharos_model::{LabelSet, TimestampMs};
 
 use super::super::page::PageMetadata;
@@ -42,6 +43,8 @@ struct ColumnBuilder {
     numbers: HashMap<String, u32>,
     /// The value id of each row. Ids are assigned in order of first appearance.
     ids: Vec<u32>,
+    /// The encoded name and value that the last id stands for.
+    last_label: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -52,11 +55,9 @@ struct RunBuilder {
 
 impl IndexBuilder {
     pub(crate) fn push_row(&mut self, labels: &LabelSet, facts: RowMetadata) {
-        let mut shape = Vec::new();
-        for label in labels {
-            let column = self.column_of(label.name);
-            self.label_bytes += self.columns[column].push(label.value);
-            shape.push(column);
+        let mut shape = Vec::with_capacity(self.runs.last().map_or(0, |run| run.columns.len()));
+        for (position, label) in iter_encoded(labels.as_bytes()).enumerate() {
+            shape.push(self.push_label(position, label));
         }
         if self.runs.last().is_none_or(|run| run.columns != shape) {
             self.label_bytes += shape.len() * NUMBER_BYTES;
@@ -81,6 +82,24 @@ impl IndexBuilder {
 
     pub(crate) fn rows(&self) -> usize {
         self.rows.len()
+    }
+
+    /// Adds the label at `position` in a row, and returns its column.
+    fn push_label(&mut self, position: usize, label: EncodedLabel<'_>) -> usize {
+        // Rows are sorted, so most labels are those of the row before and need no lookup.
+        let before = self.runs.last().and_then(|run| run.columns.get(position)).copied();
+        if let Some(column) = before.filter(|column| self.columns[*column].last_label == label.encoded) {
+            let ids = &mut self.columns[column].ids;
+            ids.extend_from_within(ids.len() - 1..);
+            self.label_bytes += NUMBER_BYTES;
+            return column;
+        }
+
+        let text = iter_canonical(label.encoded).next().expect("the encoding of one label");
+        let column = self.column_of(text.name);
+        self.label_bytes += self.columns[column].push(text.value);
+        label.encoded.clone_into(&mut self.columns[column].last_label);
+        column
     }
 
     fn column_of(&mut self, name: &str) -> usize {

@@ -8,6 +8,9 @@
 //! [eighth](BACKLOG_SHARE) of each. If it grows beyond that, consumers that have not started are detached and evaluate
 //! the subexpression on their own. A large result that one consumer streams therefore costs time rather than memory.
 //!
+//! Each consumer has its own plan of the subexpression, and two plans can differ in their number of partitions, because
+//! that follows what the source knew at the moment. A consumer that divides the rows in another way evaluates on its own.
+//!
 //! Statistics count each occurrence in the query text, not each actual evaluation. See [`super::context::counting`].
 
 mod shared_buffer;
@@ -16,7 +19,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use datafusion::common::{Result, internal_datafusion_err};
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use futures::{StreamExt, TryStreamExt};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -78,12 +81,15 @@ pub(super) fn run(call: OperatorContext, shared: Option<Arc<SharedRows>>) -> Res
         // The shared state is missing only in a deserialized plan. That is a bug, because plans sent to workers contain
         // no shared subplans.
         let shared = shared.ok_or_else(|| internal_datafusion_err!("a share node has no shared state"))?;
-        let partition = shared.partition(&call);
-        if !partition.backlog.lock().begin(share.consumer as usize) {
+        let plan = Arc::clone(shared.evaluated.get_or_init(|| Arc::clone(call.input_plan(0))));
+        let is_divided_alike = plan.output_partitioning().partition_count() == call.partitions;
+        let partition = is_divided_alike.then(|| shared.partition(&call));
+        let Some(partition) = partition.filter(|it| it.backlog.lock().begin(share.consumer as usize)) else {
             // Count no samples here, because the shared evaluation already counts them for this consumer.
             return rows(call.input_plan(0), call.partition, &counting(&call.task, 0), &call.query);
-        }
-        let reader = Reader { call, share, shared, partition };
+        };
+
+        let reader = Reader { call, share, plan, partition };
         let batches = futures::stream::try_unfold(reader, |reader| async move {
             Ok(reader.next().await?.map(|batch| (batch, reader)))
         });
@@ -96,7 +102,8 @@ pub(super) fn run(call: OperatorContext, shared: Option<Arc<SharedRows>>) -> Res
 struct Reader {
     call: OperatorContext,
     share: SharedPlan,
-    shared: Arc<SharedRows>,
+    /// The plan that is evaluated for all consumers.
+    plan: Arc<dyn ExecutionPlan>,
     partition: Arc<Partition>,
 }
 
@@ -127,8 +134,7 @@ impl Reader {
     }
 
     fn evaluate(&self) -> Result<RowStream> {
-        let plan = self.shared.evaluated.get_or_init(|| Arc::clone(self.call.input_plan(0)));
-        rows(plan, self.call.partition, &counting(&self.call.task, self.share.written), &self.call.query)
+        rows(&self.plan, self.call.partition, &counting(&self.call.task, self.share.written), &self.call.query)
     }
 }
 

@@ -42,6 +42,58 @@ fn equal_parts_are_read_once_and_counted_as_often_as_written() {
     }
 }
 
+/// Knows the number of its series only every other time, like a partition that is being written.
+#[derive(Debug)]
+struct SometimesLocked {
+    inner: MemorySource,
+    looks: AtomicUsize,
+}
+
+#[async_trait]
+impl SeriesSource for SometimesLocked {
+    fn partitions(&self) -> usize {
+        self.inner.partitions()
+    }
+
+    fn partition_of(&self, _: usize, _: &SelectRequest) -> Option<PartitionId> {
+        None
+    }
+
+    fn series_bound(&self, _: &[ReadUnit], _: &SelectRequest) -> Option<usize> {
+        self.looks.fetch_add(1, Ordering::SeqCst).is_multiple_of(2).then_some(300)
+    }
+
+    async fn select(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        self.inner.select(units, request, projection).await
+    }
+
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        self.inner.track_changes(tracked, since).await
+    }
+}
+
+#[test]
+fn equal_parts_have_all_series_even_if_only_one_is_planned_as_small() {
+    let options = || EngineOptions { parallelism: 2, ..EngineOptions::default() };
+    let steady = engine(series(300), options());
+
+    for text in ["sum(m) / count(m)", "count(m and m)", "m unless m", "sum(m * m) / sum(m * m) + count(m)"] {
+        let expected = instant(&steady, text).unwrap();
+        for first_look in [0, 1] {
+            let source = SometimesLocked { inner: series(300), looks: AtomicUsize::new(first_look) };
+            let outcome = instant(&engine(source, options()), text).unwrap();
+
+            assert_eq!(outcome.value, expected.value, "{text}, {first_look}");
+            assert_eq!(outcome.stats.total_queryable_samples, expected.stats.total_queryable_samples, "{text}");
+        }
+    }
+}
+
 #[test]
 fn rows_that_would_take_too_much_memory_are_evaluated_again() {
     let text = "sum(m) / count(m) + count(m * 2 and m)";

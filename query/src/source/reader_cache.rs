@@ -48,8 +48,11 @@ impl ReaderCache {
             let missing = self.missing(partitions);
             if !missing.is_empty() {
                 let readers = all.readers_for(tenant, &missing).await?;
-                let readers = readers.into_iter().map(PartitionReader::without_later_scrapes);
-                self.by_partition.lock().extend(missing.into_iter().zip(readers));
+                let mut cached = self.by_partition.lock();
+                // A selector that took another turn may be using a reader already, and this one could see a later scrape.
+                for (partition, reader) in missing.into_iter().zip(readers) {
+                    cached.entry(partition).or_insert_with(|| reader.without_later_scrapes());
+                }
             }
         }
         Ok(self.cached(partitions.iter().copied()).expect("all readers were just kept"))

@@ -89,6 +89,35 @@ def test_each_reason_of_one_request_leads_to_its_tenant_client_and_series(group,
         assert by_tenant([server], "pharos_tenant_refused_samples_total", reason=reason) == {"a": 3}
 
 
+def test_the_reasons_that_need_another_state_have_an_owner_too(group, pharos):
+    """The release counted them without a tenant."""
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, "--storage.head.max-memory=1MiB").ready()
+    set_limits(server, {"pair": {"accept_ha_samples": True}, "strict": {"out_of_order_time_window": "0s"}})
+    at = now() - 20 * MINUTE
+
+    def export(tenant, name, times_ns, **labels):
+        attributes = [{"key": key, "value": {"stringValue": value}} for key, value in labels.items()]
+        points = [{"attributes": attributes, "timeUnixNano": str(at * 10**6 + ns), "asInt": 1} for ns in times_ns]
+        counter = {"name": name, "sum": {"aggregationTemporality": 1, "isMonotonic": True, "dataPoints": points}}
+        body = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [counter]}]}]}).encode()
+        return server.ask("POST", "/otlp/v1/metrics", body, {"Content-Type": "application/json", "X-Scope-OrgID": tenant})[0]
+
+    assert [push(server, "strict", series("of_out_of_order", [ts])) for ts in (at, at - 1)] == [204, 400]
+    assert [export("deltas", "of_undecidable_delta", times) for times in (range(0, 2000 * 10**6, 10**6), [1])] == [200, 400]
+    assert [export("pair", name, [0], cluster="c", __replica__=name) for name in ("elected", "of_awaited_delta")] == [200, 400]
+    without_samples = b"".join(field(4, symbol) for symbol in ["", "__name__", "of_no_samples"]) + field(5, field(1, bytes([1, 2])))
+    assert push(server, "empty", without_samples, headers={"Content-Type": "application/x-protobuf;proto=io.prometheus.write.v2.Request"}) == 400
+    explosion = [series("of_memory_limit", [now()], id=f"{number:0100}") for number in range(5000)]
+    eventually("the heads are full", lambda: push(server, "large", *explosion) == 400)
+
+    reasons = {"strict": "out_of_order", "deltas": "undecidable_delta", "pair": "awaited_delta", "empty": "no_samples", "large": "memory_limit"}
+    for tenant, reason in reasons.items():
+        [it] = [it for it in server.data("/api/v1/status/refusals", tenant=tenant) if it["reason"] != "retry_later"]
+        assert (it["reason"], it["clientIP"], f"of_{reason}" in it["series"]) == (reason, "127.0.0.1", True), it
+        assert re.search(f"refused a push.*tenant={tenant} reason={reason} client=127.0.0.1.*of_{reason}", log_of(server))
+        assert by_tenant([server], "pharos_tenant_refused_samples_total", reason=reason) == {tenant: it["samples"]}
+
+
 def test_otlp_and_requests_that_are_refused_as_a_whole_have_an_owner(group, pharos):
     """The release counted them without a tenant."""
     server = group.pharos(pharos, ONE_PARTITION, ADMIN).ready()

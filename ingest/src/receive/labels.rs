@@ -57,24 +57,54 @@ pub(crate) fn of_exemplar(fields: &[u8]) -> Result<LabelSet, LabelsError> {
 
 /// Returns the value of a label without building the set. It is empty if the label is absent or malformed.
 pub(crate) fn value_of<'a>(fields: &'a [u8], name: &str) -> &'a str {
-    // Short labels in the usual encoding are skipped without being decoded.
-    let mut fields = fields;
-    while let [0x0a, label_len @ 2..0x80, 0x0a, _, rest @ ..] = fields
-        && let Some((label, next)) = rest.split_at_checked(usize::from(*label_len) - 2)
-        && (label.first() != name.as_bytes().first() || !label.starts_with(name.as_bytes()))
-    {
-        fields = next;
-    }
+    find(fields, name).map_or("", |(value, _)| value)
+}
 
-    let mut reader = Reader::new(fields);
+/// Returns the value of a label, and the start of `fields` up to the end of that label.
+fn find<'a>(fields: &'a [u8], name: &str) -> Option<(&'a str, &'a [u8])> {
+    let is_other = |label: &[u8]| label.first() != name.as_bytes().first() || !label.starts_with(name.as_bytes());
+    let skipped = fields.len() - skip_while(fields, is_other).len();
+
+    let mut reader = Reader::within(fields, skipped, fields.len());
     while let Ok(Some(label)) = reader.next_message(1) {
         if let Ok((found, value)) = label_pair(label)
             && found == name.as_bytes()
         {
-            return std::str::from_utf8(value).unwrap_or_default();
+            return Some((std::str::from_utf8(value).unwrap_or_default(), &fields[..reader.position()]));
         }
     }
-    ""
+    None
+}
+
+/// Skips short labels in the usual encoding without decoding them. `is_other` gets the bytes from the name on.
+#[inline]
+fn skip_while(mut fields: &[u8], is_other: impl Fn(&[u8]) -> bool) -> &[u8] {
+    while let [0x0a, label_len @ 2..0x80, 0x0a, _, rest @ ..] = fields
+        && let Some((label, next)) = rest.split_at_checked(usize::from(*label_len) - 2)
+        && is_other(label)
+    {
+        fields = next;
+    }
+    fields
+}
+
+/// Reads one label of many series like [`value_of`], but only compares bytes while its value stays the same.
+#[derive(Debug, Default)]
+pub(crate) struct RepeatedLabel<'a> {
+    /// The last value, and the bytes that were read for it.
+    last: Option<(&'a str, &'a [u8])>,
+}
+
+impl<'a> RepeatedLabel<'a> {
+    /// `name` must be the same in all calls.
+    #[inline]
+    pub(crate) fn value_of(&mut self, fields: &'a [u8], name: &str) -> &'a str {
+        let fields = skip_while(fields, |label| label.first() != name.as_bytes().first());
+        if !self.last.is_some_and(|(_, read)| fields.starts_with(read)) {
+            self.last = find(fields, name);
+        }
+        self.last.map_or("", |(value, _)| value)
+    }
 }
 
 /// Returns the metric name if it is the first label and has the usual encoding. This is far cheaper than [`value_of`].
@@ -184,6 +214,20 @@ fn describe(labels: &[(&[u8], &[u8])]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_repeated_label_has_the_value_of_each_series() {
+        let fields = b"\x0a\x06\x0a\x01a\x12\x01b\x0a\x07\x0a\x02ce\x12\x01f\x0a\x07\x0a\x01c\x12\x02eu";
+        for (at, byte) in (0..fields.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let mut changed = *fields;
+            changed[at] = byte;
+            let mut label = RepeatedLabel::default();
+
+            assert_eq!(label.value_of(fields, "c"), "eu");
+            assert_eq!(label.value_of(&changed, "c"), value_of(&changed, "c"), "{changed:?}");
+            assert_eq!(label.value_of(fields, "c"), "eu", "{changed:?}");
+        }
+    }
 
     #[test]
     fn the_leading_metric_name_is_that_of_the_general_path() {

@@ -6,7 +6,7 @@ use pharos_append::{AppendOutcome, SamplePosition};
 use pharos_model::TimeRange;
 
 use super::{SampleOrigins, Scratch};
-use crate::receive::labels;
+use crate::receive::labels::RepeatedLabel;
 use crate::wire::Reader;
 
 impl Scratch {
@@ -30,6 +30,7 @@ impl Scratch {
         // Nearly every request has one source, so the map is used only at the end of each run of samples.
         let mut run: Option<(&str, TimeRange)> = None;
         let mut last_series = u32::MAX;
+        let mut repeated = RepeatedLabel::default();
         let mut source = "";
         for (position, origin) in known.chain(fresh) {
             if !unstored.is_empty() && unstored.contains(&position) {
@@ -37,13 +38,13 @@ impl Scratch {
             }
             if origin.series != last_series {
                 last_series = origin.series;
-                source = self.label_of(origin.series, label);
+                source = repeated.value_of(self.fields_of(origin.series), label);
             }
 
             let ts = self.samples[origin.sample as usize].ts;
             let at = TimeRange { start_ms: ts, end_ms: ts };
             match &mut run {
-                Some((name, range)) if *name == source => *range = range.union(at),
+                Some((name, range)) if std::ptr::eq(*name, source) || *name == source => *range = range.union(at),
                 _ => run.replace((source, at)).into_iter().for_each(&mut add),
             }
         }
@@ -52,9 +53,9 @@ impl Scratch {
         stored
     }
 
-    fn label_of(&self, series: u32, label: &str) -> &str {
+    fn fields_of(&self, series: u32) -> &[u8] {
         let at = self.series[series as usize].at as usize;
         let fields = Reader::within(&self.body, at, self.body.len()).next_message(1);
-        fields.ok().flatten().map_or("", |fields| labels::value_of(fields.rest(), label))
+        fields.ok().flatten().map(|fields| fields.rest()).unwrap_or_default()
     }
 }

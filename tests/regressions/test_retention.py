@@ -1,7 +1,9 @@
 """The retention is a value of the cluster, and a change that deletes data is announced first."""
 
+from contextlib import suppress
+
 import pytest
-from nodes import cluster, owner_of, start_with, store_of
+from nodes import cluster, owner_of, start_with, store_flag, store_of
 from samples import (
     ADMIN,
     HOUR,
@@ -11,6 +13,7 @@ from samples import (
     QUICK_SEALS,
     SEAL_DELAY,
     START,
+    compressed,
     metric,
     minutes,
     now,
@@ -71,6 +74,28 @@ def problems(node):
 
 def verdict(pharos, node, command):
     return output(pharos, "cluster", "retention", command, f"--url={url(node)}")
+
+
+def test_old_samples_in_the_first_moments_of_a_cluster_raise_no_notice(group, pharos):
+    """The release announced that "the retention becomes 15d", if they arrived before its first decision."""
+    # The leader of the metadata must lack some partitions.
+    peers = [f"127.0.0.1:{free_port()}" for _ in range(5)]
+    flags = [NAME, store_flag(group), "--cluster.partitions=6", f"--cluster.initial-nodes={','.join(peers)}"]
+    nodes = [group.pharos(pharos, *flags, f"--cluster.listen-address={peer}") for peer in peers]
+    request = compressed(*(series("old", [OLD], instance=str(at)) for at in range(24)))
+
+    def is_stored(node) -> bool:
+        with suppress(OSError):
+            return bool(node.write(request)[0] == 204)
+        return False
+
+    def retention() -> dict:
+        return dict(nodes[0].data("/api/v1/status/cluster")["retention"])
+
+    eventually("the first node that serves has stored the samples", lambda: any(is_stored(node) for node in nodes))
+    nodes[0].ready()
+    eventually("the retention is decided", lambda: retention()["in_force"] or retention()["change"])
+    assert retention()["change"] is None
 
 
 def test_a_node_that_joins_without_the_retention_deletes_nothing(group, pharos):

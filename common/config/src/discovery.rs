@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use pharos_model::LabelSet;
+use pharos_model::labels::LABEL_BYTES_MAX;
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
@@ -320,8 +321,15 @@ impl GroupText {
         if let Some(bad) = labels.keys().find(|name| name.is_empty()) {
             return Err(E::custom(format!("{bad:?} is not a valid label name")));
         }
+
+        let targets = self.targets.unwrap_or_default();
+        let mut texts = labels.keys().chain(labels.values().flatten()).chain(&targets);
+        if texts.any(|text| text.len() > LABEL_BYTES_MAX) {
+            return Err(E::custom(format!("a target or label is longer than {LABEL_BYTES_MAX} bytes")));
+        }
+
         let labels = labels.into_iter().map(|(name, value)| (name, value.unwrap_or_default())).collect();
-        Ok(TargetGroup { targets: self.targets.unwrap_or_default(), labels, ..TargetGroup::default() })
+        Ok(TargetGroup { targets, labels, ..TargetGroup::default() })
     }
 }
 

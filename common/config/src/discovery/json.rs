@@ -70,6 +70,13 @@ mod tests {
     }
 
     #[test]
+    fn a_label_that_no_label_set_can_hold_is_refused() {
+        let text = format!(r#"[{{"labels": {{"a": "{}"}}}}]"#, "x".repeat(1 << 24));
+        let error = groups_from_json(&text).unwrap_err().to_string();
+        assert!(error.contains("a target or label is longer than 16777215 bytes"));
+    }
+
+    #[test]
     fn other_keys_are_refused_with_their_line() {
         let error = groups_from_json("[\n{\"target\": []}]").unwrap_err().to_string();
         assert!(error.starts_with("line 2, column 9: json: unknown field \"target\"\n"), "{error}");

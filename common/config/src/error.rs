@@ -37,13 +37,16 @@ pub enum ConfigError {
     Glob { what: &'static str, pattern: String, source: io::Error },
 }
 
+/// A longer line is not shown. A whole list of targets in JSON is often one line.
+const EXCERPT_BYTES_MAX: usize = 4 << 10;
+
 /// An error at a position in a YAML document. The offending line is printed below the message, with secrets masked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParseError {
     /// The 1-based line and column, or `None` if the parser reported no position.
     pub position: Option<(usize, usize)>,
     pub message: String,
-    /// The offending line of the file, with secrets masked. Empty if there is no position.
+    /// The offending line of the file, with secrets masked. Empty if there is no position, or the line is too long.
     pub excerpt: String,
 }
 
@@ -62,8 +65,13 @@ impl ParseError {
 impl fmt::Display for ParseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some((line, column)) = self.position else { return f.write_str(&self.message) };
+        write!(f, "line {line}, column {column}: {}", self.message)?;
+        if column > EXCERPT_BYTES_MAX {
+            return Ok(());
+        }
+
         let number = line.to_string();
-        write!(f, "line {line}, column {column}: {}\n  {number} | {}", self.message, self.excerpt)?;
+        write!(f, "\n  {number} | {}", self.excerpt)?;
         write!(f, "\n  {:pad$} | {:column$}^", "", "", pad = number.len(), column = column.saturating_sub(1))
     }
 }
@@ -106,6 +114,9 @@ pub fn is_secret_key(key: &str) -> bool {
 fn masked_line(text: &str, line: usize) -> String {
     let lines: Vec<&str> = text.lines().take(line).collect();
     let Some(shown) = line.checked_sub(1).and_then(|i| lines.get(i)) else { return String::new() };
+    if shown.len() > EXCERPT_BYTES_MAX {
+        return String::new();
+    }
     if is_within_secret(&lines[..line - 1], shown) {
         return format!("{}{MASK}", " ".repeat(indent_of(shown)));
     }

@@ -77,6 +77,12 @@ mod tests {
     }
 
     #[test]
+    fn an_error_far_into_one_line_has_no_excerpt() {
+        let error = groups_from_json(&format!("[{}{{\"target\": []}}]", " ".repeat(70_000))).unwrap_err().to_string();
+        assert_eq!(error, "line 1, column 70010: json: unknown field \"target\"");
+    }
+
+    #[test]
     fn other_keys_are_refused_with_their_line() {
         let error = groups_from_json("[\n{\"target\": []}]").unwrap_err().to_string();
         assert!(error.starts_with("line 2, column 9: json: unknown field \"target\"\n"), "{error}");

@@ -209,3 +209,18 @@ def test_a_backfill_skips_the_holes_of_an_outage_but_not_what_senders_have_deliv
 
     backfill(server, rules, down - 5 * MINUTE, end, ignore_outages="true")
     assert query(server, "min_over_time(scraped:count[1h]) == 0")
+
+
+def test_an_alert_fires_on_an_estimate_while_sql_and_remote_read_stay_raw(group, pharos, tmp_path):
+    server, start = with_hourly_history(group, pharos)
+    alert = {"alert": "Rising", "expr": f"rate(errors_total[5m] offset {(now() - start) // MINUTE - 90}m) > 0.9"}
+    (tmp_path / "rules.yml").write_text(rule_file("g", alert))
+    reload(server, json.dumps({**WINDOW, "global": {"evaluation_interval": "2s"}, "rule_files": [f"{tmp_path}/rules.yml"]}))
+    eventually("the alert fires", lambda: [it["state"] for it in rules_of(server).values()] == ["firing"])
+    assert rules_of(server)["Rising"]["inputHealth"] == "estimated"
+
+    raw = len(recorded_times(server, "errors_total"))
+    assert 0 < raw < total(server, "count_over_time(errors_total[5d])", now())
+    assert server.data("/api/v1/sql", query="SELECT count(*) FROM errors_total", start=start / 1000)["rows"] == [[raw]]
+    reader = group.prometheus("prometheus", config=json.dumps({"remote_read": [{"url": f"{url(server)}/api/v1/read", "read_recent": True}]})).ready()
+    assert total(reader, "count_over_time(errors_total[5d])", now()) == raw

@@ -76,8 +76,7 @@ def run_on_terminal(command: list[str]) -> tuple[str, float]:
 def cpu_seconds(node: Server) -> tuple[float, float]:
     """Returns what the commands that have ended and the node have used so far."""
     clients = resource.getrusage(resource.RUSAGE_CHILDREN)
-    fields = Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()
-    return clients.ru_utime + clients.ru_stime, (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    return clients.ru_utime + clients.ru_stime, node.cpu_seconds()
 
 
 def stored_samples(node: Server, block: int) -> int:

@@ -1,5 +1,6 @@
 """Runs servers on loopback for the duration of a comparison. `PORTS=19500-19999` restricts them to a port range."""
 
+import ctypes
 import errno
 import http.client
 import json
@@ -105,6 +106,11 @@ class Server:
         """Returns the sum of the series of one of the server's own metrics."""
         lines = self.ask("GET", "/metrics")[1].decode().splitlines()
         return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith((name + " ", name + "{")))
+
+    def cpu_seconds(self) -> float:
+        clock = ctypes.c_int()
+        assert ctypes.CDLL(None).clock_getcpuclockid(self.process.pid, ctypes.byref(clock)) == 0
+        return time.clock_gettime(clock.value)
 
     def memory_mib(self) -> float:
         status = dict(line.split(":", 1) for line in Path(f"/proc/{self.process.pid}/status").read_text().splitlines())

@@ -6,13 +6,11 @@ between a node with `auth.yml` and one without. Needs a release build and `pip i
 """
 
 import argparse
-import ctypes
 import hashlib
 import http.client
 import secrets
 import statistics
 import subprocess
-import time
 
 from cramjam import snappy
 
@@ -22,22 +20,17 @@ from servers import WRITE_HEADERS, Server, eventually, servers
 ROUNDS = 100
 
 
-def cpu_us(node: Server) -> float:
-    clock = ctypes.c_int()
-    assert ctypes.CDLL(None).clock_getcpuclockid(node.process.pid, ctypes.byref(clock)) == 0
-    return time.clock_gettime(clock.value) * 1e6
-
-
 def cost_us(node: Server, requests: list[bytes], headers: dict[str, str]) -> float:
     bodies = [bytes(snappy.compress_raw(request)) for request in requests]
-    connection, before = (http.client.HTTPConnection("127.0.0.1", node.port, timeout=60), cpu_us(node))
+    connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=60)
+    before = node.cpu_seconds()
     for body in bodies:
         connection.request("POST", "/api/v1/write", body, WRITE_HEADERS | {"X-Scope-OrgID": "a"} | headers)
         response = connection.getresponse()
         text = response.read()
         assert response.status == 204, text
     connection.close()
-    return (cpu_us(node) - before) / len(bodies)
+    return (node.cpu_seconds() - before) * 1e6 / len(bodies)
 
 
 def main() -> None:

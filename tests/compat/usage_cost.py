@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 
 from cardinality import now_ms, series
 from servers import Server, eventually, servers
-from token_cost import cost_us, cpu_us
+from token_cost import cost_us
 
 TENANT = {"X-Scope-OrgID": "a"}
 QUERIES_PER_ROUND, WRITES_PER_ROUND, SAMPLES = 50, 5, 2000
@@ -22,13 +22,14 @@ QUERIES_PER_ROUND, WRITES_PER_ROUND, SAMPLES = 50, 5, 2000
 
 def query_cost_us(node: Server) -> float:
     path = "/api/v1/query?" + urlencode({"query": 'sum(kept{path="7"})'})
-    connection, before = http.client.HTTPConnection("127.0.0.1", node.port, timeout=60), cpu_us(node)
+    connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=60)
+    before = node.cpu_seconds()
     for _ in range(QUERIES_PER_ROUND):
         connection.request("GET", path, headers=TENANT)
         body = connection.getresponse().read()
         assert b'"value"' in body, body
     connection.close()
-    return (cpu_us(node) - before) / QUERIES_PER_ROUND
+    return (node.cpu_seconds() - before) * 1e6 / QUERIES_PER_ROUND
 
 
 def writes(name: str, start_ms: int) -> list[bytes]:

@@ -1,5 +1,6 @@
 """More senders than connections, and connections that send nothing."""
 
+import asyncio
 import http.client
 import resource
 import socket
@@ -9,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
+from many_senders import write_through_a_kill
 from mocks import Certificate
 from samples import ONE_PARTITION, compressed, metric, now, series, total
 from servers import COMMON_FLAGS, WRITE_HEADERS, Server, Servers, eventually
@@ -64,6 +66,13 @@ def test_600_senders_keep_their_connections_under_a_low_soft_limit(group, pharos
     assert total(server, "count_over_time(m[1m])", at) == 1200
     assert metric(server, "pharos_http_connections") > 600
     assert metric(server, "pharos_http_connections_evicted_total") == 0
+
+
+def test_600_senders_lose_nothing_across_a_kill_and_connect_only_once_more(group, pharos, kept):
+    """The release let the 513th connection hang."""
+    server = group.pharos(pharos, ONE_PARTITION).ready()
+    outcome = asyncio.run(write_through_a_kill(server, senders=600, samples=2, rounds=3))
+    assert (outcome.stored, outcome.connects_max) == (3600, 2)
 
 
 def test_senders_beyond_the_open_files_are_served_and_leave_descriptors_for_storage(group, pharos, kept):

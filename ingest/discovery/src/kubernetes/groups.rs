@@ -15,7 +15,7 @@ use pharos_config::discovery::AttachMetadata;
 
 use super::cache::{ObjectId, Objects};
 use super::kind::Kind;
-use super::labels::MetaLabels;
+use super::labels::{MetaLabels, fits_in_label};
 use super::object::{Bare, Node, Object, Pod, Service};
 
 /// Looks up the objects that a group is built from. It records every lookup, including those that find nothing, so that
@@ -105,6 +105,8 @@ fn empty(kind: &str, key: &str) -> TargetGroup {
 }
 
 fn add(group: &mut TargetGroup, address: String, labels: &MetaLabels) {
-    group.targets.push(address);
-    group.target_labels.push(labels.build());
+    if fits_in_label(&address) {
+        group.targets.push(address);
+        group.target_labels.push(labels.build());
+    }
 }

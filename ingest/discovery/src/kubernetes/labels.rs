@@ -2,7 +2,8 @@
 
 use pharos_model::{LabelSet, LabelSetBuilder};
 
-pub(super) use super::super::labels::{address, sanitized};
+use super::super::labels::set_if_fits;
+pub(super) use super::super::labels::{address, fits_in_label, sanitized};
 use super::object::{Meta, Pairs};
 
 const PREFIX: &str = "__meta_kubernetes_";
@@ -14,7 +15,7 @@ pub(super) struct MetaLabels(LabelSetBuilder);
 impl MetaLabels {
     /// Sets a label, adding the prefix to `name`. An empty value means no label.
     pub(super) fn set(&mut self, name: &str, value: &str) {
-        self.0.set(&format!("{PREFIX}{name}"), value);
+        set_if_fits(&mut self.0, &format!("{PREFIX}{name}"), value);
     }
 
     pub(super) fn set_if(&mut self, name: &str, value: Option<&str>) {
@@ -25,7 +26,7 @@ impl MetaLabels {
 
     /// Sets a label without adding the prefix.
     pub(super) fn set_plain(&mut self, name: &str, value: &str) {
-        self.0.set(name, value);
+        set_if_fits(&mut self.0, name, value);
     }
 
     /// Adds the name, labels and annotations of an object. `kind` is the object's kind as it appears in label names.

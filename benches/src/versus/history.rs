@@ -105,7 +105,7 @@ pub async fn run(kinds: &[Kind], archive: &Path, plan: &Plan, now_ms: TimestampM
         servers.push(start(kind, plan, &["--query.timeout=1h"]).await?);
     }
     let with_thanos = plan.with_thanos && plan.scenario != Scenario::Slo;
-    if kinds.contains(&Kind::Pharos) && with_thanos && Kind::Thanos.program().is_some() {
+    if with_thanos && Kind::Thanos.program().is_some() {
         let done_file = plan.folder.join(format!("{}-{DONE_FILE}", Kind::Thanos.name()));
         if !done_file.exists() {
             let mut workload = workload_of(archive, plan, end_ms)?;
@@ -162,7 +162,7 @@ fn workload_of(archive: &Path, plan: &Plan, end_ms: TimestampMs) -> Result<Box<d
 }
 
 async fn fill(kind: Kind, archive: &Path, plan: &Plan, end_ms: TimestampMs) -> Result<Vec<Figure>> {
-    let mut server = start(kind, plan, if plan.scenario.has_pods() { &WRITING_FLAGS } else { &LOADING_FLAGS }).await?;
+    let server = start(kind, plan, if plan.scenario.has_pods() { &WRITING_FLAGS } else { &LOADING_FLAGS }).await?;
     let samples = load::feed(&server, &mut *workload_of(archive, plan, end_ms)?, plan, end_ms).await? as f64;
     println!("{samples} samples");
     if server.kind != Kind::Pharos {
@@ -173,10 +173,12 @@ async fn fill(kind: Kind, archive: &Path, plan: &Plan, end_ms: TimestampMs) -> R
     let loading_seconds = server.cpu_seconds()?;
     if plan.scenario.has_pods() {
         load::seal(&server, samples, end_ms).await?;
-        drop(server);
-        server = start(kind, plan, &LOADING_FLAGS).await?;
     }
-    let (compaction_seconds, peak_bytes) = server.cpu_of(load::wait_until_compacted(&server, plan)).await?;
+
+    // A restart also ends the minutes for which a node does not compact the files that it has just imported.
+    drop(server);
+    let server = start(kind, plan, &LOADING_FLAGS).await?;
+    let (compaction_seconds, peak_bytes) = server.cpu_of(load::wait_until_compacted(&server)).await?;
     if plan.scenario == Scenario::Slo {
         return Ok(vec![Figure::of_pharos("data files", "", server.counter("pharos_storage_files").await?)]);
     }

@@ -17,9 +17,8 @@ use crate::versus::process::{Kind, Server};
 /// The time range of a block, equal to that of the largest Thanos blocks.
 pub(super) const BLOCK_MS: i64 = 14 * DAY_MS;
 /// The idle time after which compaction counts as finished. It exceeds the interval between a node's checks for
-/// files to compact, and then also its delay after an import.
+/// files to compact.
 const QUIET: Duration = Duration::from_secs(100);
-const QUIET_AFTER_IMPORT: Duration = Duration::from_secs(400);
 /// The time that VictoriaMetrics needs to flush its index to disk. It is killed afterwards, and would otherwise lose
 /// the series of the last days.
 const INDEX_FLUSH: Duration = Duration::from_secs(20);
@@ -154,15 +153,14 @@ async fn import(server: &Server, block: &Path) -> Result<()> {
 }
 
 /// Waits until the node has compacted nothing for a while, and returns its peak memory in bytes.
-pub(super) async fn wait_until_compacted(server: &Server, plan: &Plan) -> Result<u64> {
-    let quiet_min = if plan.scenario.has_pods() { QUIET } else { QUIET_AFTER_IMPORT };
+pub(super) async fn wait_until_compacted(server: &Server) -> Result<u64> {
     let compacted = async {
         let mut done = -1.0;
         let mut quiet = Duration::ZERO;
         let began = Instant::now();
         // A node pauses after compacting for as long as it has worked, so the required idle time grows with the elapsed
         // time.
-        while quiet < quiet_min.max(began.elapsed() / 4) {
+        while quiet < QUIET.max(began.elapsed() / 4) {
             tokio::time::sleep(POLL).await;
             let now = server.counter("pharos_storage_compaction_written_bytes_total").await?;
             (done, quiet) = (now, if now == done { quiet + POLL } else { Duration::ZERO });

@@ -3,12 +3,14 @@
 import os
 import shlex
 
+import old_history
 import pytest
 from conftest import group, pharos  # noqa: F401
 from samples import HOUR, metric, output, reload, run, series, url, write
 from servers import eventually
 from test_import import FLAGS, count, imported, retention
 from test_import_downsampled import at, scraped
+from test_import_histograms import KEPT_BLOCK
 from test_import_series import REPLICAS, counter, minutes, report, stored, write_hours
 from thanos_blocks import write_block
 
@@ -58,6 +60,22 @@ def test_downsampled_blocks_wait_for_protocol_version_9(group, pharos, tmp_path)
     upgrade(server, pharos)
     eventually("the new protocol version is in effect", lambda: imported(pharos, server, tmp_path)[0] == 0, 30)
     assert count(server) == 18 * 60
+
+
+def test_native_histograms_that_a_release_has_skipped_are_added(group, pharos):  # noqa: F811
+    released = os.environ["PHAROS_RELEASED"]
+    server = group.pharos(released, *FLAGS, "--storage.retention.resolution-1h=100y").ready()
+    # No series is reset by then, so this version leaves nothing out, and must not rely on the progress of the release.
+    arguments = [KEPT_BLOCK, f"--url={url(server)}", f"--until={old_history.at(48) // 1000}"]
+    run(released, "import", *arguments)
+    if metric(server, "pharos_cluster_protocol_version") < 10:
+        refused = run(pharos, "import", *arguments)
+        assert refused.returncode == 1 and "all nodes" in refused.stdout + refused.stderr, refused
+
+    upgrade(server, pharos)
+    eventually("the new protocol version is in effect", lambda: run(pharos, "import", *arguments).returncode == 0, 30)
+    counts, _ = old_history.graph(server, "count_over_time(steady[1h])", 1, 48, HOUR)
+    assert counts and list(counts.values()) == [60] * 48
 
 
 def test_a_hole_that_a_release_left_is_filled(group, pharos, tmp_path):  # noqa: F811

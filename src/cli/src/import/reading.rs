@@ -55,6 +55,8 @@ pub(super) struct Content {
     pub has_native_counter: bool,
     /// The remaining fields concern downsampled blocks.
     pub is_taken_for_counter: bool,
+    /// Whether the windows of the track are those of native histograms.
+    pub has_histogram_windows: bool,
     /// Why some native histograms are not stored.
     pub omission: Option<Flaw>,
     pub valueless_windows: usize,
@@ -169,6 +171,7 @@ impl Content {
             Some(Flaw::HistogramsBesideFloats)
         } else {
             self.has_native_counter = self.is_taken_for_counter;
+            self.has_histogram_windows = true;
             self.track.windows.extend(windows.histogram_windows().map(|window| {
                 let span = BlockSpan { start_ms: window.ts, end_ms: window.ts.saturating_add(1) };
                 Window { span, count: window.count, min: window.min, max: window.max, last: window.max }

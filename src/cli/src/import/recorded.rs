@@ -33,8 +33,8 @@ pub(super) struct Variant<'a> {
     pub basis: &'a Basis,
     /// A digest of the layer, and of what is left out.
     pub content: u32,
-    /// Whether nothing is left out, as in an import by a release up to 0.2.0.
-    pub is_whole: bool,
+    /// Whether an import by a release up to 0.2.0 has stored the same, so that its progress counts.
+    pub is_as_earlier: bool,
 }
 
 /// A span of a block that one partition lacks.
@@ -78,7 +78,7 @@ impl<'a> Recorded<'a> {
         let mut begun: Vec<(ProgressName<'_>, ImportPosition)> =
             entries.filter_map(|(name, position)| Some((ProgressName::decode(name)?, (*position).into()))).collect();
         begun.retain(|(name, _)| {
-            (is_same(name) || (variant.is_whole && name.block == self.earlier_name))
+            (is_same(name) || (variant.is_as_earlier && name.block == self.earlier_name))
                 && name.kind != ProgressKind::Provisional
                 && name.kind.resolution_ms() <= kind.resolution_ms()
         });
@@ -239,8 +239,8 @@ mod tests {
             basis.add(digest);
             basis
         });
-        let missing = |content, is_whole, end_ms| {
-            let variant = Variant { rank: 1, basis: &bases[0], content, is_whole };
+        let missing = |content, is_as_earlier, end_ms| {
+            let variant = Variant { rank: 1, basis: &bases[0], content, is_as_earlier };
             let pieces = recorded.missing(variant, 0, ProgressKind::Raw, &BlockSpan::new(0, end_ms).into());
             Vec::from_iter(pieces.iter().map(|it| (it.span.start_ms, it.span.end_ms, it.position.is_some())))
         };

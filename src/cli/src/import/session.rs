@@ -308,7 +308,7 @@ impl<'a> Session<'a> {
                 rank: block.rank,
                 basis: &selection.basis,
                 content: crc32c(&layer.concat()),
-                is_whole: selection.omissions == 0,
+                is_as_earlier: selection.omissions == 0 && !selection.has_histogram_windows,
             };
             let sent = &self.runs[block.at].sent;
             let transfer = Transfer {

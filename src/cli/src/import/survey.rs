@@ -25,6 +25,8 @@ pub(super) struct Selection {
     pub layers: BTreeMap<(LabelSet, usize), Vec<Selected>>,
     /// A digest of all that is read and not sent, or 0 if there is nothing.
     pub omissions: u32,
+    /// Whether downsampled native histograms are sent. Releases up to 0.2.0 skipped those, but recorded their progress.
+    pub has_histogram_windows: bool,
     /// A digest of the damaged series.
     damage: u32,
     pub basis: Basis,
@@ -169,6 +171,7 @@ impl Selection {
             let kept = (!is_whole).then(|| Box::new(candidate.kept.clone()));
             let layer = self.layers.entry((candidate.replica.clone(), copies)).or_default();
             layer.push(Selected { series: candidate.series, kept });
+            self.has_histogram_windows |= candidate.content.has_histogram_windows;
         }
 
         if !is_whole || candidate.flaw.is_some() {

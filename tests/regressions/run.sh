@@ -33,6 +33,8 @@ for program in prometheus prometheus-alertmanager; do
 done
 ignore_without prometheus tests/regressions/test_usage.py::test_senders_see_no_failure_if_everything_is_dropped
 ignore_without prometheus tests/regressions/test_views.py::test_two_clusters_and_a_prometheus_agree_with_their_union
+ignore_without prometheus tests/regressions/test_estimates.py
+ignore_without prometheus tests/regressions/test_expired_input.py::test_an_alert_fires_on_an_estimate_while_sql_and_remote_read_stay_raw
 ignore_without promtool tests/regressions/test_import.py
 for program in curl prometheus prometheus-alertmanager promtool; do
 	ignore_without "$program" tests/regressions/test_compare.py
@@ -60,6 +62,15 @@ if [ -n "${PHAROS_LONG_TESTS:-}" ]; then
 	for program in prometheus prometheus-alertmanager thanos; do
 		ignore_without "$program" tests/regressions/test_move_from_thanos.py
 	done
+	for program in prometheus thanos; do
+		ignore_without "$program" tests/regressions/test_import_histograms.py::test_native_histograms_of_the_installed_thanos_are_imported
+	done
+	ignore_without prometheus tests/regressions/test_old_dashboards.py
+	if [ -z "${PHAROS_KUBE_PROMETHEUS:-}" ]; then
+		dashboards=tests/regressions/test_old_dashboards.py::test_the_dashboards_of_kube_prometheus_miss_no_point
+		record_skip "$dashboards" "it needs PHAROS_KUBE_PROMETHEUS"
+		ignored+=("--deselect=$dashboards")
+	fi
 else
 	# They have only long tests, so other runs need no Thanos.
 	ignored+=(--ignore=tests/regressions/test_real_thanos.py --ignore=tests/regressions/test_compare_with_thanos.py)

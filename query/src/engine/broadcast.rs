@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -61,9 +62,23 @@ impl QueryRun<'_> {
 
         // The request to each worker has its own copy.
         let workers = context.snapshot.as_ref().map_or(0, |snapshot| snapshot.shares().len());
-        context.hold_for_result(encoded.len() * (1 + workers))?;
+        let memory = context.reserve_result();
+        memory.try_grow(encoded.len() * (1 + workers))?;
+
         self.engine.metrics.broadcast_joins.inc();
-        Ok(encoded)
+        Ok(Bytes::from_owner(ChargedRows { encoded, _memory: memory }))
+    }
+}
+
+/// Encoded rows that are charged to the query only while a plan carries them, because each time slice has its own.
+struct ChargedRows {
+    encoded: Bytes,
+    _memory: MemoryReservation,
+}
+
+impl AsRef<[u8]> for ChargedRows {
+    fn as_ref(&self) -> &[u8] {
+        &self.encoded
     }
 }
 

@@ -196,3 +196,28 @@ async fn a_side_that_is_too_large_to_send_fails_with_the_limit_of_the_first_atte
     assert!(matches!(outcome, Err(QueryError::TooManySamples { .. })), "{:?}", outcome.err());
     assert_eq!(engine.metrics().oversized_broadcasts.get(), 1);
 }
+
+#[tokio::test]
+async fn the_sides_that_earlier_time_slices_have_sent_do_not_count_against_the_limit() {
+    let source = MemorySource::new(2);
+    let mut rng = Rng::with_seed(1);
+    for pod in ["0", "1", "2", "3", "4"] {
+        let noise: String = std::iter::repeat_with(|| rng.alphanumeric()).take(40_000).collect();
+        let info = LabelSet::from_pairs([("__name__", "info"), ("i", noise.as_str()), ("pod", pod)]);
+        source.append(&info, [Sample { ts: 0, value: 2.0 }]);
+        source.append(&LabelSet::from_pairs([("__name__", "many"), ("pod", pod)]), [Sample { ts: 0, value: 3.0 }]);
+    }
+    let small = EngineOptions { memory_limit: MEMORY_LIMIT, ..EngineOptions::default() };
+    let engine = over_nodes(&source, 2, u32::MAX, small);
+    let single = alone(source, EngineOptions::default());
+
+    // Each of the 20 slices is charged for three copies of 200 kB.
+    let tenant = TenantId::anonymous();
+    let range = QueryRange { start_ms: 0, end_ms: 39_000, step: Duration::from_secs(1) };
+    let slice = Some(Duration::from_secs(2));
+    let options = QueryOptions { broadcasts_joins: true, slice, ..QueryOptions::default() };
+    let got = engine.range(&tenant, LARGE_JOIN, range, options).await.unwrap();
+
+    assert_eq!(got.value, single.range(&tenant, LARGE_JOIN, range, QueryOptions::default()).await.unwrap().value);
+    assert_eq!(engine.metrics().broadcast_joins.get(), 20);
+}

@@ -13,6 +13,8 @@ use crate::wire::wire_struct;
 
 /// Maximum memory of the rows in one response. The fragments that may match have equal shares of it.
 pub(super) const BUNDLE_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of the plans in one bundle. Their probes can be about as large again, and a request may have 8 MiB.
+const PLANS_BYTES_MAX: usize = 1 << 20;
 
 /// The fragments that a query has for one worker.
 #[derive(Debug)]
@@ -22,6 +24,13 @@ pub struct Bundle {
     /// The check of the results cache, which the worker makes before it reads.
     pub(super) tracking: Option<Tracking>,
     pub(super) fragments: Vec<BundledFragment>,
+}
+
+impl Bundle {
+    /// Returns the size of the largest plan that can still be added.
+    pub(super) fn free_bytes(&self) -> usize {
+        PLANS_BYTES_MAX.saturating_sub(self.fragments.iter().map(|fragment| fragment.plan.len()).sum())
+    }
 }
 
 #[derive(Debug)]

@@ -150,10 +150,17 @@ impl Prefetch {
                 let probe = (*task != unprobed).then(|| Probe::of(&request, &share.units));
                 let plan = encode_task(fragment_of(fragment.receivers[0]), *task)?;
                 let addressed = bundles.entry(share.worker.clone()).or_insert_with(empty);
+                if plan.len() > addressed.bundle.free_bytes() {
+                    self.declined.inc();
+                    continue;
+                }
+
                 addressed.bundle.fragments.push(BundledFragment { probe, plan });
                 addressed.tasks.push((at, *task));
             }
         }
+
+        bundles.retain(|_, addressed| addressed.bundle.tracking.is_some() || !addressed.tasks.is_empty());
         Ok(bundles)
     }
 

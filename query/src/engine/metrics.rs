@@ -109,7 +109,7 @@ impl Metrics {
             .expect(VALID),
             declined_fragments: IntCounter::new(
                 "pharos_query_declined_fragments_total",
-                "Fragments that needed a request of their own, because a worker found them too large to run with the others.",
+                "Fragments that needed a request of their own, because they were too large to be sent or run with the others.",
             )
             .expect(VALID),
             slice_retries: IntCounter::new(

@@ -157,6 +157,18 @@ async fn selectors_beyond_the_limit_get_their_own_requests() {
     assert_eq!(engine.metrics().limited_probes.get(), 1);
 }
 
+#[tokio::test]
+async fn plans_that_do_not_fit_into_a_bundle_get_their_own_requests() {
+    let (engine, counted) = over(always_small(&series(20)));
+    // The matcher is pushed down to the next two selectors, and only two of these three plans fit.
+    let text = format!("count(m{{i='{}'}} and m offset 1ms and m offset 2ms) or count(m)", "x".repeat(400_000));
+
+    let Value::Vector(found) = at_once(&engine, &text, QueryOptions::default()).await.unwrap().value else { panic!() };
+    assert_eq!(found[0].point, Point::Float(20.0));
+    assert_eq!(counted.take(), [2, 2, 2]);
+    assert_eq!(engine.metrics().declined_fragments.get(), 3);
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_overloaded_worker_refuses_only_a_bundle_that_it_can_match() {
     let (engine, counted) = over(always_small(&series(20)));

@@ -87,3 +87,41 @@ impl ReaderCache {
         partitions.map(|partition| cached.get(&partition).cloned()).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use async_trait::async_trait;
+
+    use super::*;
+    use crate::memory_source::MemorySource;
+    use crate::testing::stores::Stores;
+
+    /// Lets calls overlap, and returns readers by which a test can tell the calls apart.
+    #[derive(Debug)]
+    struct ByCallSize(Arc<Stores>);
+
+    #[async_trait]
+    impl Readers for ByCallSize {
+        fn schedule(&self) -> Schedule {
+            Schedule::fixed(2)
+        }
+
+        async fn readers(&self, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError> {
+            tokio::task::yield_now().await;
+            Ok(vec![self.0.readers[partitions.len() - 1].clone(); partitions.len()])
+        }
+    }
+
+    #[tokio::test]
+    async fn selectors_that_get_a_partition_at_once_have_the_same_reader() {
+        let all = ByCallSize(Stores::of(&MemorySource::new(2), Schedule::fixed(2)).await.unwrap());
+        let tenant = TenantId::anonymous();
+        let partitions = [PartitionId(0), PartitionId(1)];
+        let cache = ReaderCache::default();
+
+        let of_both = cache.get(&all, &tenant, &partitions);
+        let of_second = cache.get(&all, &tenant, &partitions[1..]);
+        let (of_both, of_second) = futures::future::try_join(of_both, of_second).await.unwrap();
+        assert!(Arc::ptr_eq(of_both[1].partition(), of_second[0].partition()));
+    }
+}

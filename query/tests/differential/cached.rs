@@ -217,11 +217,12 @@ pub(crate) async fn run(seed: u64) -> Compared {
     out
 }
 
-/// Returns the value of one of the engine's counters, for a value of its only label.
+/// Returns the value of one of the engine's counters, for a value of its only label if it has one.
 pub(crate) fn counter(engine: &Engine, name: &str, label: &str) -> u64 {
     let families = engine.metrics().collect();
     let series = families.iter().filter(|family| family.name() == name).flat_map(|family| family.get_metric());
-    series.filter(|it| it.get_label()[0].value() == label).map(|it| it.get_counter().get_value() as u64).sum()
+    let matching = series.filter(|it| it.get_label().iter().all(|own| own.value() == label));
+    matching.map(|it| it.get_counter().get_value() as u64).sum()
 }
 
 /// Generates an expression that does not return a range vector, which a range query would reject.

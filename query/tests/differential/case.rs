@@ -11,6 +11,7 @@ use pharos_promql::{Expr, ParserOptions, parse_expr};
 use pharos_query::testing::Cluster;
 use pharos_query::{Engine, EngineOptions, QueryError, QueryOptions, QueryOutcome, QueryRange};
 
+use crate::cached::counter;
 use crate::compare::{LOOSE, NATIVE, Outcome, Reply, TIGHT, Tolerance, VIEW, difference, outcomes};
 use crate::data::{Data, SPAN_MS, ValuePattern};
 use crate::generate::Dialect;
@@ -46,6 +47,22 @@ pub(crate) enum Verdict {
     },
 }
 
+/// How a case runs on three workers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Workers {
+    /// Whether one of them dies after a few batches.
+    pub has_deaths: bool,
+    pub broadcasts_joins: bool,
+}
+
+/// The outcome of a case on workers, and what happened meanwhile.
+#[derive(Debug)]
+pub(crate) struct WorkersOutcome {
+    pub outcome: Result<QueryOutcome, QueryError>,
+    pub deaths: u64,
+    pub broadcast_joins: u64,
+}
+
 impl Case {
     /// Draws the times and settings for an expression: an instant or a range query, aligned with the samples or not.
     pub(crate) fn random(rng: &mut Rng, text: String, temper: ValuePattern) -> Self {
@@ -76,10 +93,17 @@ impl Case {
     }
 
     pub(crate) async fn verdict(&self, data: &Data) -> Verdict {
+        let workers = Workers { has_deaths: self.seed % 2 == 1, broadcasts_joins: self.seed % 4 >= 2 };
+        let on_workers = self.run_workers(data, workers).await.outcome;
+        self.verdict_with(data, on_workers).await
+    }
+
+    /// Compares the reference evaluator with a single engine, and with the outcome that workers have had.
+    pub(crate) async fn verdict_with(&self, data: &Data, on_workers: Result<QueryOutcome, QueryError>) -> Verdict {
         let expr = self.expr();
         let comparable = |reply: Reply| if self.native { reply.without_remarks() } else { reply };
         let alone = comparable(Reply::of_engine(self.run_engine(data).await, &expr));
-        let spread = comparable(Reply::of_engine(self.run_workers(data).await, &expr));
+        let spread = comparable(Reply::of_engine(on_workers, &expr));
         let (expected, is_open) = self.run_plain(&expr, data);
         // If several errors are possible, each execution may find a different one, so each is compared with the list
         // of all.
@@ -246,17 +270,19 @@ impl Case {
         self.evaluate_with(&Engine::new(source, self.options(), Arc::new(SystemClock::default()))?, options).await
     }
 
-    /// Runs the query distributed over three workers, one of which fails in half of the cases. In half of each
-    /// kind, the joins run on the workers.
-    async fn run_workers(&self, data: &Data) -> Result<QueryOutcome, QueryError> {
+    pub(crate) async fn run_workers(&self, data: &Data, workers: Workers) -> WorkersOutcome {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let source = data.source(self.partitions);
-        let cluster = match self.seed % 2 {
-            0 => Cluster::new(source, &clock, self.seed),
-            _ => Cluster::with_deaths(source, &clock, self.seed),
+        let cluster = match workers.has_deaths {
+            true => Cluster::with_deaths(source, &clock, self.seed),
+            false => Cluster::new(source, &clock, self.seed),
         };
-        let options = QueryOptions { broadcasts_joins: self.seed % 4 >= 2, ..QueryOptions::default() };
-        self.evaluate_with(&cluster.engine(self.options(), clock)?, options).await
+        let engine = cluster.engine(self.options(), clock).expect("an engine");
+
+        let options = QueryOptions { broadcasts_joins: workers.broadcasts_joins, ..QueryOptions::default() };
+        let outcome = self.evaluate_with(&engine, options).await;
+        let broadcast_joins = counter(&engine, "pharos_query_broadcast_joins_total", "");
+        WorkersOutcome { outcome, deaths: cluster.deaths(), broadcast_joins }
     }
 
     pub(crate) async fn evaluate(&self, engine: &Engine) -> Result<QueryOutcome, QueryError> {

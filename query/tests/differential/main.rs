@@ -24,6 +24,7 @@ mod data;
 mod eras;
 mod generate;
 mod history;
+mod joins;
 mod plain;
 mod prometheus;
 mod shrink;
@@ -55,6 +56,8 @@ const PROMETHEUS_SEEDS: usize = 5;
 const ERA_SEEDS: usize = 24;
 /// The number of fixed seeds for long histories.
 const HISTORY_SEEDS: usize = 6;
+/// The number of seeds for joins on workers.
+const JOIN_SEEDS: u64 = 12;
 /// The number of seeds for views.
 const VIEW_SEEDS: u64 = 12;
 /// The stack size of the test threads. Deep expressions produce deep plans, and unoptimised stack frames are large.
@@ -219,6 +222,25 @@ fn engine_and_plain_evaluator_agree_on_native_histograms() {
                 break;
             }
         }
+        tally
+    });
+}
+
+#[test]
+fn joins_on_dying_workers_agree_with_the_plain_evaluator() {
+    check(async {
+        let mut tally = Tally::default();
+        let mut coverage = joins::Coverage::default();
+        for seed in seeds(0..JOIN_SEEDS) {
+            joins::run(seed, &mut tally, &mut coverage).await;
+            if tally.failures.len() >= FAILURES_MAX {
+                return tally;
+            }
+        }
+
+        println!("{coverage:?}");
+        let is_one_seed = from_environment("PHAROS_DIFFERENTIAL_SEED").is_some();
+        assert!(is_one_seed || coverage.is_complete(), "some outcome never met the death of a worker: {coverage:?}");
         tally
     });
 }

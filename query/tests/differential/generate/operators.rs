@@ -81,6 +81,37 @@ impl Generator<'_> {
         }
     }
 
+    /// Generates a join whose "many" side is read on workers, and which often has duplicates on either side.
+    pub(crate) fn join_for_workers(&mut self) -> String {
+        let op = if self.rng.bool() { self.comparison() } else { self.arithmetic() };
+        // Copied labels replace those of the "many" side, which lets its results collide.
+        let (on, copied) = match self.rng.u8(..4) {
+            0 => ("job", ""),
+            1 => ("job, instance", "zone"),
+            _ => ("job", "instance, zone, path, pod"),
+        };
+        let many = match self.rng.u8(..3) {
+            0 => format!("rate({}[5m])", self.metric()),
+            _ => self.metric(),
+        };
+        let one = match self.rng.u8(..4) {
+            0 => self.metric(),
+            1 => self.operand(1),
+            _ => format!("max by ({on}) ({})", self.metric()),
+        };
+
+        let join = match self.rng.u8(..3) {
+            0 => format!("{many} {op} on ({on}) {one}"),
+            1 => format!("{many} {op} on ({on}) group_left ({copied}) {one}"),
+            _ => format!("{one} {op} on ({on}) group_right ({copied}) {many}"),
+        };
+        match self.rng.u8(..4) {
+            0 => join,
+            1 => format!("topk(2, {join})"),
+            _ => format!("{}{}({join})", self.pick(&AGGREGATIONS[..AGGREGATIONS_OLD]), self.grouping()),
+        }
+    }
+
     pub(super) fn comparison(&mut self) -> &'static str {
         self.pick(&COMPARISONS)
     }

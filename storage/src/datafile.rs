@@ -19,8 +19,8 @@ pub(crate) use schema::SampleColumn;
 pub use schema::{FileColumns, LabelFrequency, PROMOTED_LABELS_MAX};
 
 mod index;
-pub(crate) use index::SharedTables;
 pub use index::{INDEX_BYTES_MAX, Index, IndexError, Usage};
+pub(crate) use index::{SharedTables, divide_series};
 
 mod label_summary;
 pub(crate) use label_summary::{FileLabels, LabelSummary, SummaryBuilder};

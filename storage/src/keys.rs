@@ -75,7 +75,7 @@ pub(crate) fn downsampled_key(data_key: &str, resolution_ms: i64) -> String {
     format!("{what}-r{resolution_ms}-n{owner}")
 }
 
-/// Returns the key of one shard of the given compacted file.
+/// Returns the key of one shard of the given file.
 pub(crate) fn shard_key(data_key: &str, shard: usize) -> String {
     let (what, owner) = data_key.rsplit_once("-n").expect("a data file has its owner in its name");
     format!("{what}-s{shard}-n{owner}")

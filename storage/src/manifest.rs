@@ -98,6 +98,8 @@ impl Retired {
 #[derive(Clone, Debug)]
 pub enum Edit {
     AddFile(FileEntry),
+    /// Like `AddFile`, for a block that was too large for one file.
+    AddShards(Vec<FileEntry>),
     /// Adds the files of a late head or of ended series. They follow the existing files with the same start, which
     /// therefore keep precedence for a timestamp that both have.
     AddLateFiles(Vec<FileEntry>),

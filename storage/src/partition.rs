@@ -43,6 +43,7 @@ use pharos_model::{BlockSpan, TenantId, TimestampMs};
 
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::copy_budget::CopyBudget;
+use crate::datafile::INDEX_BYTES_MAX;
 use crate::head::{HeadExtent, HeadOptions};
 use crate::index::stats::IndexStats;
 
@@ -75,11 +76,19 @@ pub struct PartitionOptions {
     pub segment_bytes_max: usize,
     /// [`Partition::check_writable`] fails if more than this many bytes await writing. Default 4 MiB.
     pub unwritten_bytes_max: usize,
+    /// A block whose index would be larger is written as several data files. The default and maximum is 1 GiB.
+    pub file_index_bytes_max: usize,
 }
 
 impl Default for PartitionOptions {
     fn default() -> Self {
-        Self { hash_seed: 0, exemplars_max: 4096, segment_bytes_max: 8 << 20, unwritten_bytes_max: 4 << 20 }
+        Self {
+            hash_seed: 0,
+            exemplars_max: 4096,
+            segment_bytes_max: 8 << 20,
+            unwritten_bytes_max: 4 << 20,
+            file_index_bytes_max: INDEX_BYTES_MAX as usize,
+        }
     }
 }
 
@@ -154,6 +163,7 @@ pub struct Partition {
     /// Size of the chunks that await writing, in bytes, as of the last command.
     unwritten_bytes: AtomicUsize,
     unwritten_bytes_max: usize,
+    file_index_bytes_max: usize,
     /// The charge for all heads. It changes only while `state` is locked for writing.
     charged_bytes: AtomicU64,
     /// See [`Self::removals`]. It changes only while `state` is locked for writing.
@@ -196,6 +206,7 @@ impl Partition {
             recent_scrapes: RecentScrapes::default(),
             unwritten_bytes: AtomicUsize::new(0),
             unwritten_bytes_max: options.unwritten_bytes_max,
+            file_index_bytes_max: options.file_index_bytes_max,
             charged_bytes,
             removals: AtomicU64::new(0),
             growth: Mutex::default(),
@@ -223,6 +234,10 @@ impl Partition {
         let bytes = self.unwritten_bytes.load(Ordering::Relaxed);
         let limit = self.unwritten_bytes_max;
         if bytes <= limit { Ok(()) } else { Err(ChunkBacklogFull { bytes, limit }) }
+    }
+
+    pub(crate) fn file_index_bytes_max(&self) -> usize {
+        self.file_index_bytes_max
     }
 
     /// Returns the size of the chunk files in bytes, including unwritten data.

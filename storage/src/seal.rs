@@ -10,6 +10,7 @@
 //! Invariant: readers see each sample exactly once throughout, because [`crate::select`] merges the head and the files
 //! by time.
 
+mod block;
 mod copied;
 mod encode;
 mod error;
@@ -21,6 +22,7 @@ mod sealer;
 mod work;
 mod written;
 
+pub(crate) use block::SelectedBlock;
 pub use copied::Copied;
 pub use encode::{BlockFile, OnDamage};
 pub use error::{HeadLogError, SealError};

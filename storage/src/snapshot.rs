@@ -7,15 +7,15 @@
 
 use std::sync::Arc;
 
-use pharos_model::{BlockSpan, TenantId, TimeRange};
+use pharos_model::{BlockSpan, TenantId};
 use tracing::info;
 
-use crate::keys::late_key;
+use crate::keys::{compacted_key, late_key};
 use crate::manifest::{Catalog, FileEntry, Manifest, MemoryPointers, WriterTerm, data_key};
 use crate::object::{Bucket, ObjectError};
 use crate::partition::Partition;
 use crate::read::run_blocking;
-use crate::seal::{BlockFile, Flushed, LateFiles, OnDamage, SealError, file_entry};
+use crate::seal::{Flushed, LateFiles, OnDamage, SealError, SelectedBlock, file_entry};
 
 /// Maximum number of blocks written from one head. A head holds hours of data, or a few days during a backfill.
 const HEAD_BLOCKS_MAX: usize = 1_024;
@@ -66,7 +66,7 @@ impl DataSnapshot<'_> {
             if before.is_taken(span, &key) {
                 head_files.extend(self.write_overlapping(tenant, target, Flushed::Block(span), before.version).await?);
             } else {
-                head_files.extend(self.write_block(tenant, target, span, key).await?);
+                head_files.extend(self.write_block(tenant, target, span, key, before.version).await?);
             }
         }
 
@@ -129,7 +129,7 @@ impl DataSnapshot<'_> {
         // The manifest may have files of the same head, so these get other keys.
         let name = format!("{}_backup", flushed.name());
         let key_of = |span| late_key(tenant, self.catalog.partition(), span, &name, owner, version);
-        head.write(&head.blocks(self.block_ms, key_of).await?, target).await
+        head.write(&head.blocks(self.block_ms, key_of).await?, target, &mut Vec::new()).await
     }
 
     async fn write_block(
@@ -138,14 +138,17 @@ impl DataSnapshot<'_> {
         target: &Bucket,
         span: BlockSpan,
         key: String,
-    ) -> Result<Option<FileEntry>, SealError> {
-        let partition = Arc::clone(self.partition);
-        let of = tenant.clone();
-        let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
-        let range = TimeRange::new(span.start_ms, span.end_ms - 1);
-        let written = BlockFile { key: key.clone(), series, range, damage: OnDamage::Fail };
-        let written = written.write(target).await?;
-        Ok(written.map(|summary| file_entry(key, span, self.owner, 0, &summary)))
+        version: u64,
+    ) -> Result<Vec<FileEntry>, SealError> {
+        let block = SelectedBlock::select(self.partition, tenant, Flushed::Block(span), span).await?;
+        let key = if block.is_sharded() {
+            compacted_key(tenant, self.catalog.partition(), span, 0, self.owner, version)
+        } else {
+            key
+        };
+
+        let written = Box::pin(block.write(target, &key, OnDamage::Fail)).await?;
+        Ok(written.into_iter().map(|(key, summary)| file_entry(key, span, self.owner, 0, &summary)).collect())
     }
 }
 

@@ -102,14 +102,22 @@ pub(crate) fn memory_bucket(store: Arc<dyn ObjectStore>) -> Bucket {
     Bucket::new(store, "some/prefix", ObjectMetrics::register(&Registry::new()).unwrap())
 }
 
-fn open_partition(dir: &std::path::Path) -> Arc<Partition> {
+fn open_partition(dir: &std::path::Path, options: PartitionOptions) -> Arc<Partition> {
     let metrics = crate::partition::Metrics::register(&Registry::new()).unwrap();
-    Arc::new(Partition::open(dir, Arc::new(Disk), PartitionOptions::default(), &metrics).unwrap().partition)
+    Arc::new(Partition::open(dir, Arc::new(Disk), options, &metrics).unwrap().partition)
 }
 
 impl TestNode {
     pub(crate) fn new() -> Self {
         Self::over(Arc::default(), Arc::default())
+    }
+
+    /// Returns a node on which no two series fit into the index of one data file.
+    pub(crate) fn with_one_series_per_file() -> Self {
+        let mut node = Self::new();
+        let options = PartitionOptions { file_index_bytes_max: 1, ..PartitionOptions::default() };
+        node.partition = open_partition(node.dir.path(), options);
+        node
     }
 
     /// Returns another, empty replica of the partition. It shares the object store and pointers but has its own faults.
@@ -124,7 +132,7 @@ impl TestNode {
 
     fn over(objects: Arc<InMemory>, pointers: Arc<MemoryPointers>) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let partition = open_partition(dir.path());
+        let partition = open_partition(dir.path(), PartitionOptions::default());
         let faults = Faults::default();
         let metrics = StorageMetrics::register(&Registry::new()).unwrap();
         let faulty = FaultyStore { inner: objects.clone(), faults: faults.clone() };
@@ -168,7 +176,7 @@ impl TestNode {
     /// Writes a checkpoint of the partition and opens it again. Call [`Self::restart`] afterwards.
     pub(crate) fn reopen_partition(&mut self) {
         self.partition.checkpoint(&[]).unwrap();
-        self.partition = open_partition(self.dir.path());
+        self.partition = open_partition(self.dir.path(), PartitionOptions::default());
     }
 
     /// Overwrites the older half of the first chunk file with zeros.

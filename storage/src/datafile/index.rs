@@ -20,12 +20,14 @@ mod matching;
 mod pages;
 mod rows;
 mod shared_tables;
+mod size;
 mod usage;
 mod whole;
 
 pub(crate) use builder::{IndexBuilder, RowMetadata};
 pub use codec::{INDEX_BYTES_MAX, IndexError};
 pub(crate) use shared_tables::SharedTables;
+pub(crate) use size::divide_series;
 pub use usage::Usage;
 
 use std::sync::Arc;

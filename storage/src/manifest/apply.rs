@@ -20,6 +20,12 @@ impl Manifest {
                 }
                 next.insert(file);
             }
+            Edit::AddShards(shards) => {
+                if shards.first().is_none_or(|first| self.covers(first.span(), first.level)) {
+                    return None;
+                }
+                shards.iter().for_each(|shard| next.insert(shard));
+            }
             Edit::AddLateFiles(files) => {
                 if files.first().is_none_or(|first| self.files.contains(first)) {
                     return None;

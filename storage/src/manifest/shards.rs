@@ -1,4 +1,4 @@
-//! Finds the shards into which a compaction has divided its output.
+//! Finds the shards into which a compaction or a seal has divided its output.
 //!
 //! The shards of one job overlap in time but share no series, so they need no further merge. Planning treats them as one
 //! *logical file*, and every other file as a logical file of its own.

@@ -3,6 +3,8 @@
 //! Series are encoded one at a time, so that memory does not grow with the size of the block.
 
 use std::io::Write;
+use std::ops::Range;
+use std::sync::Arc;
 
 use pharos_model::TimeRange;
 use pharos_model::labels::{iter_canonical, iter_encoded};
@@ -22,7 +24,9 @@ const CUT_SERIES_LOGGED_MAX: usize = 10;
 pub struct BlockFile {
     pub key: String,
     /// The series, sorted by labels.
-    pub series: HeadSelection,
+    pub series: Arc<HeadSelection>,
+    /// The positions of the series that this file gets.
+    pub rows: Range<usize>,
     pub range: TimeRange,
     pub damage: OnDamage,
 }
@@ -55,7 +59,7 @@ impl BlockFile {
 
         let mut samples = SampleColumns::default();
         let mut cut = Cut::default();
-        for i in 0..self.series.len() {
+        for i in self.rows.clone() {
             self.read(i, &mut cut, &mut samples)?;
             if !samples.is_empty() {
                 writer.append(&self.series.labels(i), &samples)?;
@@ -82,9 +86,9 @@ impl BlockFile {
     fn label_frequency(&self) -> LabelFrequency {
         let names = |i: usize| iter_encoded(self.series.label_bytes(i)).map(|label| label.name);
         let mut frequency = LabelFrequency::default();
-        let mut first = 0;
-        for end in 1..=self.series.len() {
-            if end == self.series.len() || !names(end).eq(names(first)) {
+        let mut first = self.rows.start;
+        for end in self.rows.start + 1..=self.rows.end {
+            if end == self.rows.end || !names(end).eq(names(first)) {
                 let rows = (end - first) as u64;
                 let labels = iter_canonical(self.series.label_bytes(first));
                 frequency.count_rows(rows, labels.map(|label| (label.name, rows)));
@@ -136,8 +140,9 @@ mod tests {
             }
         }
 
-        let series = node.partition.select_block(&tenant(), BlockSpan::new(0, BLOCK_MS));
-        let block = BlockFile { key: String::new(), series, range: TimeRange::ALL, damage: OnDamage::Fail };
+        let series = Arc::new(node.partition.select_block(&tenant(), BlockSpan::new(0, BLOCK_MS)));
+        let rows = 0..series.len();
+        let block = BlockFile { key: String::new(), series, rows, range: TimeRange::ALL, damage: OnDamage::Fail };
         assert_eq!(block.label_frequency(), expected);
     }
 }

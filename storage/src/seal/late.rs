@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use pharos_model::{BlockSpan, TenantId, TimeRange, TimestampMs};
+use pharos_model::{BlockSpan, TenantId, TimestampMs};
 use tracing::info;
 
 use super::copied::has_identical_file;
-use super::{BlockFile, Copied, Flushed, HeadLog, OnDamage, SealError, SealReport, file_entry};
+use super::{Copied, Flushed, HeadLog, OnDamage, SealError, SealReport, SelectedBlock, file_entry};
 use crate::keys::late_key;
 use crate::manifest::{Catalog, Edit, FileEntry, WriterTerm, imported_span};
 use crate::metrics::StorageMetrics;
@@ -90,14 +90,16 @@ impl LateFlusher {
         let key_of = |span| late_key(tenant, id, span, &name, owner, version);
         let blocks = head.blocks(self.block_ms, key_of).await?;
 
+        let mut begun_keys = Vec::new();
         let committed = async {
-            let files = head.write(&blocks, self.catalog.bucket()).await?;
-            // A seal that was interrupted after its commit produces the same file again.
-            if let (Flushed::Block(_), [file]) = (flushed, &files[..])
-                && has_identical_file(&before, file)
+            let files = head.write(&blocks, self.catalog.bucket(), &mut begun_keys).await?;
+            // A seal that was interrupted after its commit produces the same files again.
+            if matches!(flushed, Flushed::Block(_))
+                && !files.is_empty()
+                && files.iter().all(|file| has_identical_file(&before, file))
             {
-                // The new version schedules the duplicate for deletion, and gives any later attempt another key.
-                self.catalog.record_uncertain(tenant, [file.key.clone()]);
+                // The new version schedules the duplicates for deletion, and gives any later attempt other keys.
+                self.catalog.record_uncertain(tenant, files.iter().map(|file| file.key.clone()));
                 let manifest = change.commit(&Edit::Fence, owner, now_ms).await?;
                 return Ok((Vec::new(), Copied::from_commit(flushed, &files, &manifest)?));
             }
@@ -112,7 +114,7 @@ impl LateFlusher {
         drop(change);
         if committed.is_err() {
             // The commit may have succeeded despite the error. The next commit finds out.
-            self.catalog.record_uncertain(tenant, blocks.into_iter().map(|(key, _)| key));
+            self.catalog.record_uncertain(tenant, begun_keys);
         }
         committed
     }
@@ -150,37 +152,29 @@ impl LateFiles<'_> {
         Ok(spans.into_iter().map(|span| (key_of(span), span)).collect())
     }
 
-    /// Writes the blocks that have samples, and returns their manifest entries.
+    /// Writes the blocks that have samples, and returns their manifest entries. Even after an error, `begun_keys` has
+    /// all objects that may have been created.
     pub(crate) async fn write(
         &self,
         blocks: &[(String, BlockSpan)],
         bucket: &Bucket,
+        begun_keys: &mut Vec<String>,
     ) -> Result<Vec<FileEntry>, SealError> {
         let mut files = Vec::new();
         for (key, span) in blocks {
-            let partition = Arc::clone(self.partition);
-            let tenant = self.tenant.clone();
-            let flushed = self.flushed;
-            let span = *span;
-            let select = move || match flushed {
-                Flushed::Block(_) => Ok(partition.select_block(&tenant, span)),
-                Flushed::Late(generation) => Ok(partition.select_late_block(&tenant, generation, span)),
-                Flushed::Ended(_) => Ok(partition.select_chosen_block(&tenant, span)),
-            };
-            let series = run_blocking(select).await?;
+            let block = SelectedBlock::select(self.partition, self.tenant, self.flushed, *span).await?;
+            begun_keys.extend(block.keys(key));
 
-            let range = TimeRange::new(span.start_ms, span.end_ms - 1);
-            let block = BlockFile { key: key.clone(), series, range, damage: self.damage };
-            let Some(summary) = block.write(bucket).await? else { continue };
-
-            let span = match (flushed, summary.times) {
-                // The end of the block may be hours ahead, and retention must not count from there.
-                (Flushed::Ended(_), Some((_, max_ts))) => BlockSpan { end_ms: max_ts + 1, ..span },
-                // With the last millisecond of the block as its span, the file does not make the block appear sealed,
-                // and it follows the files that were written for the block earlier.
-                _ => imported_span(range.end_ms),
-            };
-            files.push(file_entry(key.clone(), span, self.owner, self.version, &summary));
+            for (key, summary) in Box::pin(block.write(bucket, key, self.damage)).await? {
+                let span = match (self.flushed, summary.times) {
+                    // The end of the block may be hours ahead, and retention must not count from there.
+                    (Flushed::Ended(_), Some((_, max_ts))) => BlockSpan { end_ms: max_ts + 1, ..*span },
+                    // With the last millisecond of the block as its span, the file does not make the block appear
+                    // sealed, and it follows the files that were written for the block earlier.
+                    _ => imported_span(span.end_ms - 1),
+                };
+                files.push(file_entry(key, span, self.owner, self.version, &summary));
+            }
         }
         Ok(files)
     }

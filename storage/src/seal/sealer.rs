@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pharos_model::{BlockSpan, TenantId, TimeRange, TimestampMs};
+use pharos_model::{BlockSpan, TenantId, TimestampMs};
 use tracing::info;
 
 use super::{
-    BlockFile, Copied, Flushed, HeadLog, HeadLogError, LateFlusher, OnDamage, SealError, SealReport, SealStep,
+    Copied, Flushed, HeadLog, HeadLogError, LateFlusher, OnDamage, SealError, SealReport, SealStep, SelectedBlock,
     file_entry, next_step,
 };
 use crate::datafile::FileCache;
 use crate::head::sealing::{HeadExtent, SealRule};
 use crate::keys::compacted_key;
-use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTerm, data_key};
+use crate::manifest::{Catalog, Change, CommitError, Edit, FileEntry, Manifest, WriterTerm, data_key};
 use crate::metrics::StorageMetrics;
 use crate::partition::Partition;
 use crate::read::run_blocking;
@@ -106,7 +106,7 @@ impl Sealer {
         self.log.propose(self.catalog.partition(), command).await
     }
 
-    /// Writes and commits one block. Returns the file that the manifest has gained, if any.
+    /// Writes and commits one block. Returns the files that the manifest has gained.
     async fn write(&self, run: &SealRun<'_>, span: BlockSpan) -> Result<(Vec<FileEntry>, Copied), SealError> {
         let part = Flushed::Block(span);
         let change = self.catalog.begin_change(run.tenant).await;
@@ -122,12 +122,13 @@ impl Sealer {
             return Box::pin(self.flusher().write_and_commit(run.tenant, part, run.owner, run.now_ms)).await;
         }
 
-        let partition = Arc::clone(&self.partition);
-        let of = run.tenant.clone();
-        let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
-        let range = TimeRange::new(span.start_ms, span.end_ms - 1);
-        let block = BlockFile { key: key.clone(), series, range, damage: self.damage };
-        let Some(summary) = block.write(self.catalog.bucket()).await? else {
+        let block = SelectedBlock::select(&self.partition, run.tenant, part, span).await?;
+        if block.is_sharded() {
+            return Box::pin(self.write_shards(run, &change, block, span, manifest.version)).await;
+        }
+
+        let mut written = Box::pin(block.write(self.catalog.bucket(), &key, self.damage)).await?;
+        let Some((_, summary)) = written.pop() else {
             return Ok((Vec::new(), Copied::from_commit(part, &[], &manifest)?));
         };
 
@@ -140,6 +141,38 @@ impl Sealer {
         let files = vec![entry];
         let copied = Copied::from_commit(part, &files, &*committed?)?;
         Ok((files, copied))
+    }
+
+    /// Writes a block that is too large for one file, and commits all its shards in one version.
+    async fn write_shards(
+        &self,
+        run: &SealRun<'_>,
+        change: &Change<'_>,
+        block: SelectedBlock,
+        span: BlockSpan,
+        read_at_version: u64,
+    ) -> Result<(Vec<FileEntry>, Copied), SealError> {
+        let SealRun { tenant, owner, now_ms } = *run;
+        // Each attempt needs keys of its own, because it may divide the series differently.
+        let version = change.commit(&Edit::Fence, owner, now_ms).await?.version;
+        let key = compacted_key(tenant, self.catalog.partition(), span, 0, owner, version);
+        let keys = block.keys(&key);
+
+        let committed = async {
+            let mut files = Vec::new();
+            for (key, summary) in block.write(self.catalog.bucket(), &key, self.damage).await? {
+                files.push(file_entry(key, span, owner, read_at_version, &summary));
+            }
+            let manifest = change.commit(&Edit::AddShards(files.clone()), owner, now_ms).await?;
+            let copied = Copied::from_commit(Flushed::Block(span), &files, &manifest)?;
+            Ok::<_, SealError>((files, copied))
+        };
+
+        let committed = committed.await;
+        if committed.is_err() {
+            self.catalog.record_not_compacted(tenant, keys, owner).await;
+        }
+        committed
     }
 
     /// Returns the writer of files that overlap others.

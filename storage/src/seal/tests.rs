@@ -87,6 +87,45 @@ async fn a_crash_at_any_write_loses_nothing_and_doubles_nothing() {
     }
 }
 
+#[tokio::test]
+async fn a_block_that_is_too_large_for_one_index_is_sealed_as_shards_whenever_the_process_crashes() {
+    for takes_effect in [false, true] {
+        for k in 0.. {
+            let mut node = TestNode::with_one_series_per_file();
+            let expected = fill(&node);
+            node.faults.fail_after(k, takes_effect);
+            let crashed = node.sealer().run(&tenant(), owner(1), 0).await.is_err();
+            node.restart();
+            assert_eq!(node.dump().await, expected, "after a restart at write {k}, effect {takes_effect}");
+
+            node.sealer().run(&tenant(), owner(2), 0).await.unwrap();
+            assert_eq!(node.dump().await, expected, "after resuming at write {k}, effect {takes_effect}");
+            assert_eq!(node.partition.extent(&tenant()).unwrap().dropped_until_ms, 3 * BLOCK_MS);
+            let manifest = node.manifest().await;
+            let shards: Vec<_> = manifest.files.iter().map(|file| (file.start_ms, file.is_shard())).collect();
+            assert_eq!(shards, [(0, true), (BLOCK_MS, true), (BLOCK_MS, true)], "write {k}, effect {takes_effect}");
+            if !crashed {
+                assert!(k > 10, "only {k} writes were swept");
+                break;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn sealed_shards_are_compacted() {
+    let node = TestNode::with_one_series_per_file();
+    fill(&node);
+    node.append(&labels(&[("__name__", "next_day")]), 13 * BLOCK_MS, 1.0);
+    let expected = node.dump().await;
+    node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+    assert_eq!(node.manifest().await.files.len(), 5);
+
+    node.compact(owner(1)).await.unwrap();
+    assert_eq!(node.manifest().await.files.len(), 1);
+    assert_eq!(node.dump().await, expected);
+}
+
 /// Checks that each block is covered once, that its objects exist, and that the head holds only the open block.
 async fn check_sealed(node: &TestNode) {
     check_sealed_with_files(node, 2).await;

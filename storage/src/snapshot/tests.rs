@@ -27,6 +27,18 @@ async fn a_copy_serves_the_same_samples_without_the_head() {
 }
 
 #[tokio::test]
+async fn a_head_that_is_too_large_for_one_index_is_copied_as_shards() {
+    let node = TestNode::with_one_series_per_file();
+    for job in ["x", "y"] {
+        node.append(&labels(&[("__name__", "m"), ("job", job)]), 10, 1.0);
+    }
+
+    let target = memory_bucket(Arc::new(InMemory::new()));
+    assert_eq!(snapshot(&node).write(&tenant(), &target).await.unwrap().files.len(), 2);
+    assert_eq!(node_of_copy(target).await.dump().await, node.dump().await);
+}
+
+#[tokio::test]
 async fn a_missing_or_truncated_index_does_not_prevent_a_backup() {
     let node = TestNode::new();
     for ts in (0..3 * BLOCK_MS).step_by(10_000) {

@@ -25,8 +25,13 @@ const OPS_MAX: usize = 48;
 const SAMPLES_MAX: usize = 16;
 const START_MS: TimestampMs = 1_700_000_000_000;
 /// Options with small file sizes, so that chunks reach the chunk files.
-const OPTIONS: PartitionOptions =
-    PartitionOptions { hash_seed: 0, exemplars_max: 8, segment_bytes_max: 4 << 10, unwritten_bytes_max: 1 << 20 };
+const OPTIONS: PartitionOptions = PartitionOptions {
+    hash_seed: 0,
+    exemplars_max: 8,
+    segment_bytes_max: 4 << 10,
+    unwritten_bytes_max: 1 << 20,
+    file_index_bytes_max: 1 << 30,
+};
 
 static METRICS: LazyLock<Metrics> =
     LazyLock::new(|| Metrics::register(&prometheus::Registry::new()).expect("a registry of its own"));

@@ -14,8 +14,8 @@ use super::{Extremes, FileChecksum, Ids, Index, LabelColumn, LabelRun, Row, RowL
 use crate::read::NameTag;
 
 /// Upper bounds on the encoded size of a row's metadata, and of a value id, a length or a column number.
-const ROW_BYTES: usize = 24;
-const NUMBER_BYTES: usize = 4;
+pub(super) const ROW_BYTES: usize = 24;
+pub(super) const NUMBER_BYTES: usize = 4;
 
 /// The metadata that the writer provides for each row.
 #[derive(Clone, Copy, Debug)]

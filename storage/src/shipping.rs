@@ -28,7 +28,8 @@ pub use context::ShippingContext;
 pub use deletion_mark::DeletionMark;
 pub use deletions::{Applied, LogPosition, record_deletion, record_replacement};
 pub(crate) use deletions::{
-    RECORDS_AT_ONCE, delete_records_of, deletions_folder, deletions_of_tenant, list_records, read_records,
+    RECORDS_AT_ONCE, REPLACEMENT_SUFFIX, delete_records_of, deletions_folder, deletions_of_tenant, list_records,
+    read_records,
 };
 pub(crate) use encoding::decode;
 pub use ledger::{ChainLedger, KnownChains};

@@ -314,9 +314,7 @@ impl Run<'_> {
         needed.extend(keys.iter().cloned());
         transfer.copy_chain(keys).await?;
         for key in transfer.from.list(&deletions_folder(partition)).await? {
-            // The record of a replacement may have expired since the listing.
-            if let Some(object) = transfer.from.get_optional(&key).await? {
-                transfer.put(&key, object).await?;
+            if transfer.copy_record(&key).await? {
                 needed.insert(key);
             }
         }

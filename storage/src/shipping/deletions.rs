@@ -19,7 +19,7 @@ use crate::object::{Bucket, ObjectError};
 use crate::record::{self, ReplaceCommand};
 
 const DELETION_SUFFIX: &str = ".deletion";
-const REPLACEMENT_SUFFIX: &str = ".replacement";
+pub(crate) const REPLACEMENT_SUFFIX: &str = ".replacement";
 /// Number of records that are downloaded concurrently.
 pub(crate) const RECORDS_AT_ONCE: usize = 16;
 

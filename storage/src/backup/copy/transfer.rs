@@ -12,7 +12,7 @@ use crate::keys::{ROOT, SHIPPED_ROOT, is_stray};
 use crate::manifest::FileEntry;
 use crate::object::{Bucket, ObjectError};
 use crate::restore::STATE_DIRECTORY;
-use crate::shipping::decode;
+use crate::shipping::{REPLACEMENT_SUFFIX, decode};
 use crate::tenant_objects::DELETED_TENANTS;
 
 /// Maximum number of concurrent transfers. Each holds up to two upload parts in memory.
@@ -116,6 +116,22 @@ impl<'a> Transfer<'a> {
             self.put(&key, object).await?;
         }
         Ok(())
+    }
+
+    /// Copies the record of a deletion or a replacement. Returns false if it has expired since it was listed.
+    pub(super) async fn copy_record(&self, key: &str) -> Result<bool, ObjectError> {
+        // The records of replacements are large and many, and their keys determine their contents. In a directory, a
+        // power loss may have torn one.
+        if key.ends_with(REPLACEMENT_SUFFIX)
+            && self.size_in_target(key).is_some()
+            && (!self.to.is_local() || decode(key, &self.to.get(key).await?).is_ok())
+        {
+            return Ok(true);
+        }
+
+        let Some(object) = self.from.get_optional(key).await? else { return Ok(false) };
+        self.put(key, object).await?;
+        Ok(true)
     }
 
     pub(super) async fn copy_unless_present(&self, key: &str) -> Result<(), ObjectError> {

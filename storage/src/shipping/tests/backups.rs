@@ -10,6 +10,7 @@ use crate::backup::{
 };
 use crate::object::{Bucket, Claim, ObjectMetrics};
 use crate::receipt::{PartitionReceipt, StoreReceipt};
+use crate::record::{NewValue, ReplaceCommand, ReplacedSeries};
 use crate::test_node::{BLOCK_MS, Dump, memory_bucket, tenant};
 
 /// Returns a leader that has sealed and shipped block 0, and has shipped a sample of block 1.
@@ -81,6 +82,23 @@ async fn restored(bucket: &Bucket) -> Dump {
 async fn back_up(from: &Bucket, to: &Bucket) -> Result<u64, CopyError> {
     let progress = CopyProgress::default();
     Box::pin(copy(from, to, &progress, 0)).await.map(|()| progress.objects.load(Ordering::SeqCst))
+}
+
+#[tokio::test]
+async fn the_record_of_a_replacement_is_downloaded_only_once() {
+    let leader = leader().await;
+    let replaced = ReplacedSeries { labels: series("up"), samples: vec![(1, NewValue::Removed)] };
+    let command = ReplaceCommand { tenant: tenant(), series: vec![replaced] };
+    record_replacement(&leader.node.catalog, &command, "ours", 7).await.unwrap();
+    let source = &leader.node.bucket;
+    let key = keys(source).await.into_iter().find(|key| key.ends_with(".replacement")).unwrap();
+    let record = source.get(&key).await.unwrap();
+
+    let target = empty_bucket();
+    back_up(source, &target).await.unwrap();
+    source.put(&key, Bytes::from_static(b"damaged")).await.unwrap();
+    back_up(source, &target).await.unwrap();
+    assert_eq!(target.get(&key).await.unwrap(), record);
 }
 
 #[tokio::test]

@@ -159,7 +159,11 @@ def test_what_is_not_stored_is_named_by_every_run(group, pharos, tmp_path):
     histograms = write_block(tmp_path, samples | {"native": samples["up"]}, spans[3], {}, HOUR)
     (damaged / "chunks/000001").write_bytes((damaged / "chunks/000001").read_bytes()[:-1])
     server = group.pharos(pharos, ONE_PARTITION, *FLAGS, config=retention("1799m59s999ms")).ready()
-    reasons = {old.name: "--storage.retention.resolution-1h", damaged.name: "it is damaged", histograms.name: "native"}
+    reasons = {
+        old.name: "--storage.retention.resolution-1h",
+        damaged.name: "it is damaged",
+        histograms.name: '1 damaged series, such as {__name__="native"}',
+    }
     for _ in range(2):
         done = run(pharos, "import", tmp_path, f"--url={url(server)}", "-o", "json")
         failures = {block["ulid"]: block["message"] for block in json.loads(done.stdout)["blocks"] if not block["success"]}

@@ -5,6 +5,9 @@ use pharos_model::{TimeRange, TimestampMs};
 
 use super::{Cause, Gap, LASTING_MS, RELAPSE_MS};
 
+/// An outage is reported until the quorum has been back for this long.
+const ENDED_AFTER_MS: i64 = 10_000;
+
 #[derive(Clone, Copy, Debug)]
 pub struct Outage {
     /// From the start of the first loss to the end of the last.
@@ -36,6 +39,18 @@ impl Outage {
 
     pub fn is_lasting(&self) -> bool {
         self.lost_ms >= LASTING_MS
+    }
+
+    /// Returns whether the outage lasts, and the quorum has been back for no more than a moment.
+    pub fn is_reported(&self, now: TimestampMs) -> bool {
+        self.is_lasting() && now < self.range.end_ms + ENDED_AFTER_MS
+    }
+
+    /// Like [`Self::is_reported`], but an outage that has relapsed goes on until it can do so no more. A moment of contact
+    /// seems longer than it is, because the next loss takes seconds to detect.
+    pub(super) fn may_go_on(&self, now: TimestampMs) -> bool {
+        let has_relapsed = self.lost_ms < self.range.end_ms - self.range.start_ms;
+        self.is_reported(now) || self.is_lasting() && has_relapsed && now < self.range.end_ms + RELAPSE_MS
     }
 
     pub(super) fn gap(&self, is_open: bool) -> Gap {

@@ -110,9 +110,9 @@ impl GapTracker {
         saved.chain(outages).chain(failures).filter(|gap| now - gap.to_ms <= KEPT_MS).collect()
     }
 
-    /// Returns whether a lasting outage has not ended yet.
+    /// Returns whether a lasting outage has not ended yet. A moment of contact does not end it.
     pub fn is_in_outage(&self, now: TimestampMs) -> bool {
-        self.gaps(now, true).iter().any(|gap| gap.cause == Cause::Outage && gap.is_open)
+        self.outages(now).iter().any(|outage| outage.may_go_on(now))
     }
 
     /// Returns the gaps that must survive a restart of all nodes. They change only when a gap begins, ends or expires.

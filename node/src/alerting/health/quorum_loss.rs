@@ -6,8 +6,6 @@ use std::time::Duration;
 use pharos_model::TimeRange;
 use pharos_rules::gap::Outage;
 
-/// An outage is reported until the quorum has been back for this long.
-const ENDED_AFTER_MS: i64 = 10_000;
 /// One observation counts for at most this long, because the process may have been suspended.
 const STEP_MAX_MS: i64 = 4_000;
 
@@ -29,7 +27,7 @@ impl QuorumLoss {
     }
 
     pub(super) fn is_outage(&self) -> bool {
-        self.newest.is_some_and(|outage| outage.is_lasting() && self.observed_ms < outage.range.end_ms + ENDED_AFTER_MS)
+        self.newest.is_some_and(|outage| outage.is_reported(self.observed_ms))
     }
 }
 

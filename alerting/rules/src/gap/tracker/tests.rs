@@ -60,6 +60,25 @@ fn a_crash_loop_is_one_outage_however_long_it_lasts() {
 }
 
 #[test]
+fn a_moment_of_contact_ends_an_outage_neither_for_the_survivor_nor_for_a_new_process() {
+    let works = |second| second <= 100 || second % 10 < 6 || second >= 300;
+    let mut survivor = observed(GapTracker::default(), 0..150, works);
+    for second in 150..340 {
+        let now = second * 1000;
+        survivor.observe(works(second), now);
+        let mut started = started_with_samples_until(100);
+        started.merge(&survivor.shared(now), now);
+        assert_eq!([survivor.is_in_outage(now), started.is_in_outage(now)], [second < 330; 2], "{second}");
+    }
+}
+
+#[test]
+fn a_single_loss_is_over_after_ten_seconds_with_a_quorum() {
+    let tracker = observed(GapTracker::default(), 0..205, |second| !(101..200).contains(&second));
+    assert_eq!([209_000, 210_000].map(|now| tracker.is_in_outage(now)), [true, false]);
+}
+
+#[test]
 fn an_outage_knows_its_last_lasting_onset() {
     let relapse = |works: fn(i64) -> bool| {
         let tracker = observed(GapTracker::default(), 0..200, works);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use pharos_alerting::notifier::{Alert, AlertBatch, Notifier};
 use pharos_alertmanager::dispatch::StaleRules;
 use pharos_ingest::scrape::ScrapeStatus;
@@ -110,18 +110,25 @@ impl HealthMonitor {
     async fn run(self, held: IntGauge) {
         let mut previous = Previous::default();
         loop {
-            self.check(&mut previous).await;
-            let now = self.node.clock().now_ms();
-            let gaps = self.node.gaps.tracker.lock().gaps(now, false);
-            let is_held = self.has_rules && gaps.iter().any(|gap| gap.holds_all_resolutions(now));
-            match (held.get() == 1, is_held) {
-                (false, true) => warn!("samples cannot be stored: no alert of a rule is resolved until they can"),
-                (true, false) => info!("samples are being stored, and rules resolve their alerts again"),
-                _ => {}
-            }
-            held.set(i64::from(is_held));
-            pharos_tick::tick(INTERVAL).await;
+            let check = async {
+                self.check(&mut previous).await;
+                self.show_hold(&held);
+            };
+            // A peer that has just died delays a check. Skipping the next one could miss every loss of a crash loop.
+            join(pharos_tick::tick(INTERVAL), check).await;
         }
+    }
+
+    fn show_hold(&self, held: &IntGauge) {
+        let now = self.node.clock().now_ms();
+        let gaps = self.node.gaps.tracker.lock().gaps(now, false);
+        let is_held = self.has_rules && gaps.iter().any(|gap| gap.holds_all_resolutions(now));
+        match (held.get() == 1, is_held) {
+            (false, true) => warn!("samples cannot be stored: no alert of a rule is resolved until they can"),
+            (true, false) => info!("samples are being stored, and rules resolve their alerts again"),
+            _ => {}
+        }
+        held.set(i64::from(is_held));
     }
 
     async fn check(&self, previous: &mut Previous) {

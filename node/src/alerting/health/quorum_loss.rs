@@ -18,7 +18,9 @@ pub(super) struct QuorumLoss {
 impl QuorumLoss {
     pub(super) fn observe(&mut self, lacks_quorum: bool, now: Duration) {
         let now_ms = now.as_millis() as i64;
-        let loss = TimeRange::new(self.observed_ms.max(now_ms - STEP_MAX_MS), now_ms);
+        // A relapse began before the previous observation, because a peer counts as alive for three seconds of silence.
+        let counted_until_ms = self.newest.map_or(now_ms, |outage| outage.range.end_ms);
+        let loss = TimeRange::new(counted_until_ms.max(now_ms - STEP_MAX_MS), now_ms);
         self.observed_ms = now_ms;
 
         if lacks_quorum && !self.newest.as_mut().is_some_and(|outage| outage.absorb(loss)) {
@@ -52,7 +54,7 @@ mod tests {
 
     #[test]
     fn a_crash_loop_is_an_outage_and_separate_short_losses_are_not() {
-        assert_eq!(reported(|second| second % 8 < 4), Vec::from_iter(40..300));
+        assert_eq!(reported(|second| second % 8 < 2), Vec::from_iter(32..300));
         assert_eq!(reported(|second| second % 60 < 15), Vec::<u64>::new());
     }
 }

@@ -3,6 +3,7 @@
 //! reasons.
 
 mod built_in;
+mod disturbance;
 mod gaps;
 mod quorum_loss;
 mod starved;
@@ -37,6 +38,7 @@ use crate::alerting::tenants::Tenants;
 use crate::alerting::transport::AlertingRequest;
 use crate::views::ClusterViews;
 use built_in::BuiltInAlerts;
+use disturbance::{APPEND_TIMEOUT, Disturbance};
 pub(crate) use gaps::Gaps;
 use quorum_loss::QuorumLoss;
 pub(crate) use starved::StarvationAnnouncer;
@@ -45,8 +47,6 @@ pub(crate) use starved::StarvationAnnouncer;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How long appends must keep failing before that is reported.
 const APPENDS_FAIL_FOR: Duration = Duration::from_secs(60);
-/// An append that began in an outage fails within this time after it.
-const APPEND_TIMEOUT_MS: i64 = 10_000;
 /// A partition that has a quorum for this long and still no leader is not about to get one.
 const ELECTION_MAX: Duration = Duration::from_secs(30);
 /// A built-in alert is resolved when no node has raised it for this long.
@@ -86,6 +86,7 @@ pub(crate) struct HealthMonitor {
 #[derive(Debug, Default)]
 struct Previous {
     quorum_loss: QuorumLoss,
+    disturbance: Disturbance,
     /// Since when all partitions have had a quorum, but not all a leader.
     leaderless_since: Option<Duration>,
     /// The alerts about the nodes that were missing when the quorum of the current outage was last lacking.
@@ -210,10 +211,13 @@ impl HealthMonitor {
         node.gaps.are_leaders_overdue.store(are_leaders_overdue, Ordering::Relaxed);
 
         // An outage explains these failures, which would otherwise be reported as a second one after it.
-        let is_recent = |gap: &Gap| gap.cause == Cause::Outage && now - gap.to_ms <= APPEND_TIMEOUT_MS;
+        let is_recent = |gap: &Gap| gap.cause == Cause::Outage && now - gap.to_ms <= APPEND_TIMEOUT.as_millis() as i64;
         let had_outage = node.gaps.tracker.lock().gaps(now, false).iter().any(is_recent);
         if previous.quorum_loss.is_outage() || had_outage && !are_leaders_overdue {
             node.router().health().forget();
+        }
+        if let Some(since) = previous.disturbance.observe(lacks_quorum, monotonic) {
+            node.router().health().forget_since(since);
         }
     }
 

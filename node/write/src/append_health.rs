@@ -45,9 +45,14 @@ impl AppendHealth {
 
     /// Forgets all failures, because their cause is known and reported otherwise.
     pub fn forget(&self) {
+        self.forget_since(Duration::ZERO);
+    }
+
+    /// Forgets the series of failures that began at the monotonic time `since` or later.
+    pub fn forget_since(&self, since: Duration) {
         let mut failing = self.failing.lock();
-        failing.clear();
-        self.has_failures.store(false, Ordering::Relaxed);
+        failing.retain(|_, failures| failures.first_at < since);
+        self.has_failures.store(!failing.is_empty(), Ordering::Relaxed);
     }
 
     /// Records a failure at the monotonic time `now`, unless it is the fault of the request.
@@ -90,5 +95,18 @@ mod tests {
         assert_eq!(lasted(80), Some(70));
         health.succeeded(1);
         assert_eq!((lasted(80), lasted(220)), (Some(0), None));
+    }
+
+    #[test]
+    fn a_failure_that_is_older_than_its_supposed_cause_is_kept() {
+        let health = AppendHealth::default();
+        let seconds = Duration::from_secs;
+        for (partition, at) in [(1, 10), (2, 20), (1, 25), (2, 40)] {
+            health.failed(partition, &AppendError::Timeout(seconds(1)), seconds(at));
+        }
+        health.forget_since(seconds(20));
+        assert_eq!(health.longest_failure(seconds(40)).map(|failure| failure.lasted), Some(seconds(15)));
+        health.forget();
+        assert_eq!(health.longest_failure(seconds(40)), None);
     }
 }

@@ -251,15 +251,16 @@ class _HogHandler(socketserver.BaseRequestHandler):
                 pass
 
 
-def start_starving(group, pharos, mock, receiver, hog, code=(200,)):
+def start_starving(group, pharos, mock, receiver, hog, code=(200,), more_rules=()):
     """Starts three nodes whose victims the `hog` can starve. Another target responds with the status in `code`."""
-    body = ("#" * 1023 + "\n") * (3 << 10)
+    body = ("#" * 1023 + "\n") * (3 << 10) + "feature 1\n"
     jobs = [
         {**job("victim", mock(lambda _: exposition(body)), 4), "scrape_interval": "10s"},
         {**job("hog", hog, 15), "scrape_interval": "30s", "scrape_timeout": "30s", "body_size_limit": "1GB"},
         job("app", mock(lambda _: Response(code[0])), 1),
     ]
     groups = [{"name": f"g{at}", "interval": "1s", "rules": [{"alert": f"Down{at}", "expr": "up{job!='hog'} == 0"}]} for at in range(6)]
+    groups += [{"name": "more", "interval": "1s", "rules": more_rules}] if more_rules else []
     nodes = start(group, pharos, receiver, jobs, json.dumps({"groups": groups}), more_flags=["--memory.limit=256MB"])
     eventually("the targets are up", lambda: total(nodes[0], "up{job!='hog'}") == 5, PATIENCE)
     return nodes
@@ -289,11 +290,19 @@ def test_no_node_pages_for_a_scrape_that_another_has_no_memory_for(group, pharos
 
 
 @pytest.mark.long
-def test_an_emergency_evaluation_pages_for_no_scrape_that_it_has_no_memory_for(group, pharos, mock, receiver):
+@pytest.mark.parametrize("starves_at_once", [False, True])
+def test_an_emergency_evaluation_pages_for_no_scrape_that_it_has_no_memory_for(group, pharos, mock, receiver, starves_at_once):
+    """The series of a target whose first scrape had starved were taken to have ended."""
     code = [200]
+    absent = [{"alert": "Absent", "expr": f"absent(feature{{job='victim', instance='{at}'}})"} for at in range(4)]
     with serving(Hog()) as hog:
-        survivor, *dead = start_starving(group, pharos, mock, receiver, hog, code)
+        survivor, *dead = start_starving(group, pharos, mock, receiver, hog, code, absent)
+        wait_for_evaluations(survivor, "Absent", 2)
+        eventually("earlier alerts are over", lambda: len(notified(receiver, "resolved")) == len(notified(receiver, "firing")), PATIENCE)
+        receiver.requests.clear()
         kill(dead)
+        if starves_at_once:
+            hog.is_active.set()
         eventually("the evaluation runs", lambda: metric(survivor, ACTIVE) == 1, PATIENCE)
         hog.is_active.set()
         eventually("a target has starved", lambda: any("waiting for the memory" in it for it in victim_errors(survivor)), PATIENCE)

@@ -76,6 +76,8 @@ pub(crate) struct TargetState {
     pub last_stored: Vec<TimestampMs>,
     /// Those of these times that are still current, because this node has yet to make the next scrape and is not late.
     pub current: Vec<TimestampMs>,
+    /// Whether this node lacks the memory or the CPU for one of them, so that its scrapes do not show which series have ended.
+    pub is_starved: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -172,6 +174,10 @@ impl Surveyor {
         let discovered = self.targets.discovered.lock().get(tenant).cloned().unwrap_or_default();
         let mut targets: HashMap<_, _> = discovered.into_iter().map(|key| (key, TargetState::default())).collect();
         let awaited = self.add_own_scrapes(head, &mut targets, now)?;
+        // A starved scrape is noted before it is stored, so this finds all that the head had.
+        for starved in self.starved(tenant, now) {
+            targets.entry(starved).or_default().is_starved = true;
+        }
 
         let layout = self.targets.host.layout(tenant);
         let affected = self.targets.partitions.lock().clone();

@@ -269,7 +269,7 @@ impl Auditor {
     fn of_target(&self, newest: &NewSample, evidence: &Evidence<'_>) -> Finding {
         let no_target = TargetState::default();
         let target = evidence.survey.target_of(&newest.labels);
-        let TargetState { scraper, last_stored, current } = target.unwrap_or(&no_target);
+        let TargetState { scraper, last_stored, current, is_starved } = target.unwrap_or(&no_target);
         // A sender may use the job and the instance of a target. The series is the target's if it has the timestamp of a
         // scrape, or if the target still exposes its metric.
         let was_scraped = last_stored.contains(&newest.ts);
@@ -278,6 +278,7 @@ impl Auditor {
         match (*scraper, evidence.first_times.get(&newest.labels).copied()) {
             (Scraper::ThisNode { interval_ms, .. }, Some(since)) => Finding::Refreshed { since, interval_ms },
             (_, Some(since)) => Finding::Refreshed { since, interval_ms: 0 },
+            (_, None) if *is_starved => Finding::Unknown { is_temporary: false },
             (Scraper::ThisNode { since, interval_ms }, None)
                 if was_scraped || evidence.scraped_families.contains(&family) =>
             {

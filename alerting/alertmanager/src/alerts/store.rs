@@ -153,6 +153,13 @@ impl Store {
         Some(self.put(versioned, is_news).alert)
     }
 
+    /// Like [`Self::merge_posted`], for an alert that a restart has renewed. The other node's state also wins if it has the
+    /// same report, because that node knows when the alert really ends.
+    pub fn confirm_posted(&mut self, versioned: VersionedAlert) -> Option<Arc<Alert>> {
+        let is_behind = self.versioned(&versioned.alert.labels).is_some_and(|own| own.replaces(&versioned));
+        (!is_behind).then(|| self.put(versioned, true).alert)
+    }
+
     fn put(&mut self, VersionedAlert { version, alert }: VersionedAlert, is_news: bool) -> VersionedAlert {
         let named = named(&mut self.alerts, &alert.labels);
         // Alerts with the same name usually come from the same expression, so they can share strings.

@@ -65,7 +65,12 @@ impl Dispatcher {
     pub(super) fn merge_posted(&mut self, versioned: VersionedAlert, ctx: &Context) {
         let labels = versioned.alert.labels.clone();
         let was_unconfirmed = self.settling.unconfirmed.remove(&labels).is_some();
-        match self.alerts.merge_posted(versioned, ctx.as_of()) {
+        let merged = if was_unconfirmed {
+            self.alerts.confirm_posted(versioned)
+        } else {
+            self.alerts.merge_posted(versioned, ctx.as_of())
+        };
+        match merged {
             Some(alert) => self.process(&alert, ctx),
             // The alert was withheld from peers that fetched changes while it was unconfirmed, so it needs a new
             // sequence number.

@@ -512,3 +512,16 @@ fn an_alert_that_expired_before_the_journal_was_rewritten_stays_over() {
     node.restart(5);
     assert_eq!(node.notified_until(900), Vec::<String>::new());
 }
+
+#[test]
+fn a_restart_does_not_renew_an_alert_that_a_peer_has_seen_expire() {
+    let mut node = SingleNode::new();
+    node.post("alertname=Down job=a", 60);
+    let of_peer = Vec::from_iter(node.dispatcher.alerts.all_posted());
+    let ends = |node: &SingleNode| Vec::from_iter(node.dispatcher.alerts.all_posted().map(|it| it.alert.end));
+    node.restart(100);
+    assert_eq!(ends(&node), [End::ExpiresAt(160_000)]);
+
+    node.dispatcher.receive(2, PeerMessage::Posted(of_peer), &context(100));
+    assert_eq!(ends(&node), [End::ExpiresAt(60_000)]);
+}

@@ -179,6 +179,7 @@ async fn start_app(
 
     kubernetes::start(&app);
     LoadMonitor::start(&app, process.connections, sweeper.options.metrics.clone())?;
+    scraping::start_watching(&app, sweeper.status.clone(), sweeper.pending.clone());
     scraping::start_sweeping(&app, sweeper);
     backfill::start(&app, ingestion.led)?;
     late_sources::repair::start(&app)?;

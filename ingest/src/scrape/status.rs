@@ -159,6 +159,11 @@ impl ScrapeStatus {
         self.0.latest()
     }
 
+    /// Waits until the task of the scrape manager has ended.
+    pub async fn ended(mut self) {
+        while self.0.changed().await.is_ok() {}
+    }
+
     /// Returns the pools as a tenant sees them.
     pub fn pools_of(&self, tenant: &TenantId) -> Pools {
         self.pools().iter().filter_map(|(name, pool)| Some((Arc::clone(name), pool.of_tenant(tenant)?))).collect()

@@ -83,6 +83,19 @@ pub(crate) fn clouds() -> Clouds {
     Clouds::of_process(|name| std::env::var(name).ok())
 }
 
+/// Reports a panic of the scrape manager or of discovery as a vital task that keeps failing. Neither can be restarted,
+/// because its state is lost, and a node that scrapes nothing must not appear ready.
+pub(crate) fn start_watching(app: &App, status: ScrapeStatus, pending: watch::Receiver<BTreeSet<String>>) {
+    app.tasks.spawn("scraping", Need::Vital, (status, pending), |(status, mut pending)| async move {
+        let discovery_ended = async { while pending.changed().await.is_ok() {} };
+        let ended = tokio::select! {
+            () = status.ended() => "the scrape manager",
+            () = discovery_ended => "service discovery",
+        };
+        Err::<(), _>(format!("{ended} has stopped, and the node needs a restart"))
+    });
+}
+
 /// Starts ending the series of targets that no job has.
 pub(crate) fn start_sweeping(app: &Arc<App>, sweeper: OrphanSweeper) {
     app.tasks.spawn("orphaned-series", Need::Optional, (Arc::clone(app), sweeper), |(app, sweeper)| {

@@ -43,6 +43,17 @@ async fn scrapes_that_are_under_way_are_stored_before_scraping_ends() {
 }
 
 #[tokio::test]
+async fn the_status_says_when_the_manager_has_ended() {
+    let (server, _) = serving("a 1\n").await;
+    let world = World::scraping(&server, "").await;
+    let status = world.manager.status();
+    assert_eq!(futures::FutureExt::now_or_never(status.clone().ended()), None);
+
+    drop(world.manager);
+    status.ended().await;
+}
+
+#[tokio::test]
 async fn a_loop_that_panics_is_begun_again() {
     let (server, _) = serving("a 1\n").await;
     let world = World::scraping(&server, "").await;

@@ -49,7 +49,7 @@ impl LogPosition {
 pub struct Applied {
     /// A position at or after the deletion's command.
     pub position: LogPosition,
-    /// The [`DeletionMark`] after the deletion, or the time of the request if the cluster has no marks.
+    /// The [`super::DeletionMark`] after the deletion, or the time of the request if the cluster has no marks.
     pub time_ms: TimestampMs,
 }
 

@@ -54,7 +54,7 @@ def downsampled_blocks(group, tmp_path):
     return {json.loads(meta.read_text())["thanos"]["downsample"]["resolution"]: meta.parent for meta in bucket.glob("*/meta.json")}
 
 
-def check_import(group, pharos, block):
+def check_import(group, pharos, block, window):
     retentions = [f"--storage.retention.resolution-{resolution}=100y" for resolution in ("5m", "1h")]
     server = group.pharos(pharos, ONE_PARTITION, *retentions).ready()
     done = run(pharos, "import", block, f"--url={url(server)}", "-o", "json")
@@ -67,9 +67,11 @@ def check_import(group, pharos, block):
         return list(points.values())
 
     def assert_all(expected, *query):
-        # Thanos moves samples to the ends of their windows, but not the last one. That shortens a last window by up to a minute.
-        found = values(*query)
-        assert found == pytest.approx([expected] * len(found), rel=0.03), query
+        # Thanos moves samples to the ends of their windows, but not the last one of a chunk, which has about 140. That shortens one
+        # window by up to a minute, and lengthens the next.
+        errors = [abs(found / expected - 1) for found in values(*query)]
+        assert max(errors) <= max(0.03, MINUTE / (window - MINUTE)), query
+        assert sum(error > 0.03 for error in errors) <= len(errors) * 3 / 140, query
 
     # Thanos has no value from before the end of a series' first window.
     for name, first, last in [("steady", 1.2, END - 0.1), ("pod", POD[0] + 1, POD[1]), ("restarted", 1.2, RESET - 2), ("restarted", 200, END - 0.1)]:
@@ -87,10 +89,10 @@ def check_import(group, pharos, block):
 
 
 def test_native_histograms_are_imported_until_a_reset(group, pharos):
-    check_import(group, pharos, KEPT_BLOCK)
+    check_import(group, pharos, KEPT_BLOCK, HOUR)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("resolution", [5 * MINUTE, HOUR])
 def test_native_histograms_of_the_installed_thanos_are_imported(group, pharos, blocks, resolution):
-    check_import(group, pharos, blocks[resolution])
+    check_import(group, pharos, blocks[resolution], resolution)

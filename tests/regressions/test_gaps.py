@@ -27,7 +27,7 @@ from outages import (
     start,
     wait_for_evaluations,
 )
-from samples import compressed, metric, now, series, total, write
+from samples import compressed, metric, now, query, series, total, write
 from servers import eventually, free_port
 
 TARGETS = 12
@@ -285,7 +285,7 @@ def test_no_node_pages_for_a_scrape_that_another_has_no_memory_for(group, pharos
         eventually("all have starved", have_starved, PATIENCE)
         for at in range(6):
             wait_for_evaluations(node, f"Down{at}", 2)
-        assert total(node, "count_over_time(ALERTS[5m])") == 0, errors
+        assert query(node, "count_over_time(ALERTS[5m])") == [], errors
         assert notifications(receiver) == []
 
 

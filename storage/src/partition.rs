@@ -250,6 +250,12 @@ impl Partition {
         self.state.read().files.list().damaged() > 0
     }
 
+    /// Returns whether an append had to be decided without a corrupt chunk, so that other replicas may have decided
+    /// otherwise. The difference outlasts the chunk.
+    pub fn may_differ(&self) -> bool {
+        self.state.read().may_differ
+    }
+
     /// Tries to write the buffered chunks. They stay in memory if this fails.
     pub fn flush(&self) -> io::Result<()> {
         let mut state = self.state.write();
@@ -324,4 +330,4 @@ impl Partition {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -18,6 +18,7 @@ use pharos_storage::manifest::{Catalog, CommitError, Freshness, Manifest, Pointe
 use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::partition::Partition;
 use pharos_storage::select::{PartitionReader, ReadError, Readers};
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 
 use crate::catalogs::Catalogs;
@@ -148,13 +149,20 @@ impl LocalPartitions {
         Some((self.reader(partition, self.stores.get(partition)?), owner))
     }
 
-    /// Reports the replicas with unreadable chunks, so that they are rebuilt from other replicas. Does nothing on a
-    /// standalone node.
+    /// Reports the replicas that have unreadable chunks, or may differ from their peers because of one, so that they are
+    /// rebuilt from other replicas. Does nothing on a standalone node.
     pub fn report_damage(&self) {
-        if self.is_clustered {
-            let damaged = self.stores.all().into_iter().filter(|(_, store)| store.is_damaged());
-            self.cluster.set_unreadable(damaged.map(|(partition, _)| partition).collect());
+        if !self.is_clustered {
+            return;
         }
+
+        let topology = self.cluster.meta().topology().latest();
+        let has_peers = |partition: PartitionId| {
+            topology.placement.get(usize::from(partition.0)).is_some_and(|placed| placed.replicas.len() > 1)
+        };
+        let stores = self.stores.all().into_iter();
+        let damaged = stores.filter(|(at, store)| store.is_damaged() || (store.may_differ() && has_peers(*at)));
+        self.cluster.set_unreadable(damaged.map(|(partition, _)| partition).collect());
     }
 
     /// Leaves the unfinished work in partitions that this node does not lead to their leaders.

@@ -105,6 +105,7 @@ impl Partition {
                     state.append_late(&record, from_ms, &mut response, &mut counts);
                 }
 
+                state.may_differ |= counts.damaged_chunks > 0;
                 self.metrics.count_append(&response, &counts);
                 if counts.samples > 0 {
                     self.change_log.note_samples(&record.tenant, record.touched());

@@ -26,6 +26,8 @@ use crate::read::{CancelCheck, SampleColumns, SampleSlices, SelectRequest};
 use crate::record::{AppendLimits, AppendRecordBuilder, AppendResponse, SeriesRef};
 use crate::test_histograms::{counter, packed};
 
+pub(crate) use relocation::corrupt;
+
 const HOUR_MS: i64 = 3_600_000;
 
 fn limits(out_of_order_window_ms: i64) -> AppendLimits {

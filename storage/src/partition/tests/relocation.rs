@@ -95,7 +95,7 @@ fn salvaging_a_moved_series_reads_each_sample_once() {
 }
 
 /// Overwrites the checksum of the chunk at `offset` of the first file.
-pub(super) fn corrupt(dir: &Path, offset: u64) {
+pub(crate) fn corrupt(dir: &Path, offset: u64) {
     let path = dir.join("chunks-00000001/00000001.chunks");
     let file = std::fs::OpenOptions::new().write(true).open(path).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&file, &[0; 4], offset).unwrap();

@@ -4,9 +4,8 @@ use std::ops::Range;
 
 use pharos_model::sample::STALE_NAN_BITS;
 
-use super::relocation::corrupt;
 use super::*;
-use crate::record::{NewValue, ReplaceCommand, ReplacedSeries, drop_covered};
+use crate::record::{NewValue, ReplaceCommand, ReplacedSeries, delete_series, drop_covered};
 
 const SAMPLES: i64 = 400;
 const INTERVAL_MS: i64 = 15_000;
@@ -44,6 +43,31 @@ fn a_corrupt_chunk_changes_neither_the_series_nor_their_references() {
     ] {
         let intact = state_after(changed.clone(), &value, false);
         assert_eq!(state_after(changed.clone(), &value, true), intact, "{changed:?} {value:?}");
+    }
+}
+
+#[test]
+fn a_replica_that_overwrites_without_a_corrupt_chunk_may_differ_after_the_chunk_is_gone() {
+    for is_corrupt in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let partition = open(dir.path()).partition;
+        append_run(&partition, 0, 0, SAMPLES);
+        partition.flush().unwrap();
+        if is_corrupt {
+            corrupt(dir.path(), 16);
+        }
+
+        let newest_ms = (SAMPLES - 1) * INTERVAL_MS;
+        let all = [Matcher::equal("__name__", labels(0).get_or_empty("__name__"))];
+        partition.apply(&delete_series(&tenant(), &all, TimeRange::new(newest_ms, newest_ms)).unwrap());
+        let mut again = AppendRecordBuilder::new(tenant(), limits(HOUR_MS));
+        again.use_version_7_rules(true);
+        again.push_fresh(&labels(0), newest_ms, 2.0);
+        partition.apply(&again.finish());
+
+        partition.apply(&drop_covered(&tenant(), SAMPLES * INTERVAL_MS));
+        assert!(!partition.is_damaged());
+        assert_eq!(partition.may_differ(), is_corrupt);
     }
 }
 

@@ -33,6 +33,9 @@ pub enum ReplaceError {
     /// A tombstone would also hide downsampled samples, which cannot be copied.
     #[error("samples near {} cannot be replaced, because only downsampled data is left there", rfc3339(*.0))]
     Downsampled(TimestampMs),
+    /// The full chunks of a series keep their old values if one of them is corrupt.
+    #[error("the head has a corrupt chunk, so samples cannot be replaced until it is rebuilt or sealed")]
+    Damaged,
 }
 
 /// Replaces samples in one partition. Only the partition's leader runs one.
@@ -54,6 +57,9 @@ impl Replacer {
         let tenant = &command.tenant;
         let change = self.begin_change(tenant).await.map_err(SealError::from)?;
         self.log.propose(self.catalog.partition(), command.encode()).await.map_err(SealError::from)?;
+        if self.partition.is_damaged() {
+            return Err(ReplaceError::Damaged);
+        }
 
         for (block, range) in changed_ranges(command, self.block_ms) {
             let manifest = self.catalog.current(tenant).await.map_err(SealError::from)?;

@@ -41,7 +41,7 @@ pub(crate) const GRACE_MS: i64 = 1_000_000;
 /// A test node: the state that survives a crash, and the in-memory state of the process.
 #[derive(Debug)]
 pub(crate) struct TestNode {
-    dir: tempfile::TempDir,
+    pub dir: tempfile::TempDir,
     objects: Arc<InMemory>,
     pub partition: Arc<Partition>,
     pub pointers: Arc<MemoryPointers>,

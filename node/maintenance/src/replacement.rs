@@ -210,6 +210,7 @@ async fn run(
         // The heads have their new values nevertheless.
         Err(error @ ReplaceError::Downsampled(_)) => Err(ReplaceFailure::Refused(error.to_string())),
         Err(ReplaceError::Unavailable(error)) => return Err(unavailable(error)),
+        Err(error @ ReplaceError::Damaged) => return Err(unavailable(error)),
     };
 
     // Until the command is shipped, a restore would bring the old values back.

@@ -92,6 +92,17 @@ async fn a_sample_that_does_not_exist_is_not_created() {
 }
 
 #[tokio::test]
+async fn a_corrupt_chunk_fails_a_replacement() {
+    let node = TestNode::new();
+    (0..400).for_each(|ts| node.append(&series("a"), ts, ts as f64 * 1.1));
+    node.partition.flush().unwrap();
+    crate::partition::tests::corrupt(node.dir.path(), 16);
+
+    let result = replacer(&node, 1).run(&command(&[("a", &[1], float(2.0))])).await;
+    assert!(matches!(result, Err(ReplaceError::Damaged)), "{result:?}");
+}
+
+#[tokio::test]
 async fn a_crash_at_any_point_leaves_each_sample_with_its_old_or_its_new_value() {
     for takes_effect in [false, true] {
         for working in 0.. {

@@ -80,6 +80,7 @@ def check_import(group, pharos, block, window):
     assert_all(PER_SECOND * 200 * 3600, "histogram_count(increase(steady[200h]))", 202, END, HOUR)
     assert values("count_over_time(steady[1h])", 1, END, HOUR) == [60] * END
     assert_all(1, "count(steady)", 0.1, END)
+    assert values("count(steady)", 0.05, 0.05) == [1]
     assert max(values("histogram_count(queue)", 0.1, END)) < 16.5 and min(values("histogram_count(queue)", 0.1, END)) > 15.5
 
     # The windows around the hole must not look like a burst.

@@ -8,7 +8,7 @@ use pharos_model::{BlockSpan, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::{Copies, Edit, FileEntry, Manifest};
-use crate::downsample::RESOLUTIONS_MS;
+use crate::downsample::{RESOLUTIONS_MS, window_end};
 use crate::keys::{imported_block, is_ended, is_imported};
 
 /// A time in a [`ProgressName`] has this many digits of five bits, because a name has at most 64 characters.
@@ -163,6 +163,20 @@ impl FileEntry {
     /// the times and values of the samples within a window are estimates.
     pub fn has_imported_windows(&self) -> bool {
         self.resolution_ms > 0 && self.progress_name().is_some_and(|name| name.kind.resolution_ms() > 0)
+    }
+
+    /// Returns whether the file may say something about `range`. The first sample of an imported histogram is at the end of
+    /// its window, and represents the earlier ones too.
+    pub(crate) fn represents(&self, range: TimeRange) -> bool {
+        if TimeRange::new(self.min_ts, self.max_ts).overlaps(range) {
+            return true;
+        }
+        if self.resolution_ms == 0 {
+            return false;
+        }
+
+        let first_window_ms = window_end(self.min_ts, self.resolution_ms).saturating_sub(self.resolution_ms - 1);
+        TimeRange::new(first_window_ms, self.min_ts).overlaps(range) && self.has_imported_windows()
     }
 
     fn progress_name(&self) -> Option<ProgressName<'_>> {

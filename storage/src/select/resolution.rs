@@ -57,9 +57,8 @@ pub(super) fn files_of(
     downsampling: Option<Downsampling>,
     is_usable: impl Fn(&FileEntry) -> bool,
 ) -> (Vec<FileEntry>, bool) {
-    let in_range = |file: &&FileEntry| TimeRange::new(file.min_ts, file.max_ts).overlaps(range);
     let mut files: Vec<&FileEntry> = manifest.files_in(range).collect();
-    let copies: Vec<&FileEntry> = manifest.downsampled.iter().filter(in_range).collect();
+    let copies: Vec<&FileEntry> = manifest.downsampled.iter().filter(|file| file.represents(range)).collect();
     if copies.is_empty() {
         return (files.into_iter().cloned().collect(), false);
     }

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use pharos_model::TimeRange;
 use twox_hash::XxHash3_128;
 
 use super::{OpenedFiles, SelectedFile};
@@ -17,7 +16,7 @@ const FILES_MIN: usize = 8;
 
 /// Returns a key that stays the same while a moving range has the same files, or `None` if it has few.
 pub(super) fn key_of(manifest: &Manifest, request: &SelectRequest, downsampling: Option<Downsampling>) -> Option<u128> {
-    let is_in_range = |file: &FileEntry| TimeRange::new(file.min_ts, file.max_ts).overlaps(request.range);
+    let is_in_range = |file: &FileEntry| file.represents(request.range);
     let count = manifest.all_files().filter(|file| is_in_range(file)).count();
     if count < FILES_MIN {
         return None;

@@ -1,7 +1,5 @@
 //! What is known at once about the size of a selection, from the indexes that are in memory.
 
-use pharos_model::TimeRange;
-
 use super::PartitionReader;
 use crate::manifest::FileEntry;
 use crate::read::SelectRequest;
@@ -36,7 +34,7 @@ impl PartitionReader {
     /// Returns `None` if the range has files that are lost, downsampled or not open.
     fn rows_bound(&self, request: &SelectRequest, searched_max: usize) -> Option<usize> {
         let manifest = self.known_manifest(&request.tenant)?;
-        let is_read = |file: &FileEntry| TimeRange::new(file.min_ts, file.max_ts).overlaps(request.range);
+        let is_read = |file: &FileEntry| file.represents(request.range);
         if manifest.lost_in(request.range).next().is_some() || manifest.downsampled.iter().any(is_read) {
             return None;
         }

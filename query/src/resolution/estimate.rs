@@ -152,10 +152,18 @@ impl Estimator {
         let mut span: Option<&DownsampledSpan> = None;
         let mut cuts = Vec::new();
         let are_disjoint = spans.is_sorted_by(|a, b| a.times.end_ms < b.times.start_ms);
+        let cuts_only_at_bounds = self.bounds.cuts_only_at_bounds(self.quantity);
+        let mut next_bound_ms = TimestampMs::MIN;
 
         for (at, (&ts, own)) in kept.ts.iter().zip(kept.values).enumerate() {
+            // Most windows of a long step contain no bound, and estimating their times would dominate the query.
+            let previous_ms = kept.ts[..at].last().copied();
+            if let Some(previous_ms) = previous_ms.filter(|ms| cuts_only_at_bounds && *ms >= next_bound_ms) {
+                next_bound_ms = self.bounds.next_after(previous_ms);
+            }
+
             let omitted = kept.left_out_at(at);
-            if omitted <= 0 {
+            if omitted <= 0 || ts <= next_bound_ms {
                 push(at, ts, own.clone(), omitted);
                 continue;
             }

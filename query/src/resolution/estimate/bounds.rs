@@ -20,6 +20,19 @@ impl Bounds {
         to_ms > self.starts().start_ms && from_ms <= self.ends.range().end_ms
     }
 
+    /// Returns whether only the start or the end of a range within a stretch can cut it. Functions that relate samples also
+    /// need the first one after a gap.
+    pub(super) fn cuts_only_at_bounds(&self, quantity: Quantity) -> bool {
+        self.range_ms == 0 || quantity.is_aggregate()
+    }
+
+    /// Returns the earliest start or end of a range after `ts`, or the end of time.
+    pub(super) fn next_after(&self, ts: TimestampMs) -> TimestampMs {
+        let later = TimeRange::new(ts.saturating_add(1), TimestampMs::MAX);
+        let first = |grid: Grid| times_within(grid, later).next().unwrap_or(TimestampMs::MAX);
+        first(self.ends).min(first(self.starts()))
+    }
+
     /// Fills `cuts` with the ascending numbers of the omitted samples that have to be put back.
     pub(super) fn find_cuts(&self, stretch: &Stretch, quantity: Quantity, cuts: &mut Vec<i64>) {
         cuts.clear();
@@ -32,7 +45,7 @@ impl Bounds {
         cuts.extend(times_within(self.ends, within).map(|end_ms| stretch.count_until(end_ms)));
         if self.range_ms > 0 {
             // An aggregate is divided after the last sample before a range. Other functions need its first sample.
-            let is_aggregate = matches!(quantity, Quantity::Sum | Quantity::Min | Quantity::Max);
+            let is_aggregate = quantity.is_aggregate();
             let starts = times_within(self.starts(), within);
             cuts.extend(starts.map(|start_ms| stretch.count_until(start_ms) + i64::from(!is_aggregate)));
             cuts.extend((!is_aggregate && stretch.continues_ms.is_none()).then_some(1));

@@ -23,6 +23,12 @@ pub(super) enum Quantity {
     Max,
 }
 
+impl Quantity {
+    pub(super) fn is_aggregate(self) -> bool {
+        matches!(self, Self::Sum | Self::Min | Self::Max)
+    }
+}
+
 /// The samples of a stretch with the numbers `after + 1..=until`. The last one is to represent them all.
 #[derive(Debug)]
 pub(super) struct Piece<'a, V> {

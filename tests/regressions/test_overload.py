@@ -148,7 +148,8 @@ def test_workers_refuse_the_dashboards_of_other_nodes_but_not_their_rules(group,
 @pytest.mark.long
 def test_pushes_make_way_for_scrapes_and_rules(group, mock, quota):
     """The release accepted every push, and missed evaluations."""
-    server = group.pharos(quota.program, ONE_PARTITION, config=config_of(group, mock, 10, 20)).ready()
+    # With fewer rules, a release build needs less than the smallest quota that the kernel accepts.
+    server = group.pharos(quota.program, ONE_PARTITION, config=config_of(group, mock, 10, 40)).ready()
     outcomes, problems = overload(quota, [server], pusher(), 10, 12)
 
     assert set(outcomes) == {"served", "shed"}
@@ -182,8 +183,13 @@ def test_a_node_blames_its_cpu_for_a_body_that_it_cannot_read_but_not_for_a_sile
 def test_the_queue_of_queries_drains_soon_after_an_overload(group, quota):
     """In the release, queued queries waited for up to their whole timeout."""
     server = group.pharos(quota.program, ONE_PARTITION, "--query.max-concurrency=2").ready()
-    write(server, *(series("pod_info", [now() - 60_000], pod=str(pod)) for pod in range(PODS)))
-    quota.enforce(0.1)
+    write(server, *(series("pod_info", [now() - 60_000], pod=str(pod)) for pod in range(3 * PODS)))
+
+    # Any build then serves about four of the twenty queries that come in a second.
+    seconds = 3
+    with flood([server], dashboard, 1) as outcomes:
+        cores = quota.cores_of_busiest(seconds)
+    quota.enforce(4 * cores * seconds / outcomes["served"])
 
     with ThreadPoolExecutor(600) as pool:
         requests = []

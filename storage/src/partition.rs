@@ -34,7 +34,7 @@ mod state;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -168,6 +168,8 @@ pub struct Partition {
     charged_bytes: AtomicU64,
     /// See [`Self::removals`]. It changes only while `state` is locked for writing.
     removals: AtomicU64,
+    /// See [`Self::may_differ`]. It changes only while `state` is locked for writing.
+    may_differ: AtomicBool,
     growth: Mutex<Growth>,
     released: Mutex<Growth>,
     /// See [`Self::set_clock`].
@@ -192,6 +194,7 @@ impl Partition {
         }
 
         let charged_bytes = AtomicU64::new(opened.state.charged_bytes());
+        let may_differ = AtomicBool::new(opened.store.is_marked_as_differing());
         let state = Arc::new(RwLock::new(opened.state));
         metrics.watch(&state);
 
@@ -209,6 +212,7 @@ impl Partition {
             file_index_bytes_max: options.file_index_bytes_max,
             charged_bytes,
             removals: AtomicU64::new(0),
+            may_differ,
             growth: Mutex::default(),
             released: Mutex::default(),
             clock_s: AtomicU32::new(ended::NO_TIME),
@@ -251,9 +255,9 @@ impl Partition {
     }
 
     /// Returns whether an append had to be decided without a corrupt chunk, so that other replicas may have decided
-    /// otherwise. The difference outlasts the chunk.
+    /// otherwise. The difference outlasts the chunk and a restart, until a Raft snapshot replaces the state.
     pub fn may_differ(&self) -> bool {
-        self.state.read().may_differ
+        self.may_differ.load(Ordering::Relaxed)
     }
 
     /// Tries to write the buffered chunks. They stay in memory if this fails.

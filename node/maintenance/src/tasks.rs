@@ -52,8 +52,8 @@ const SMALL_SERIES_MAX: usize = 2_000;
 
 /// Interval between attempts to write chunks that are held in memory because the disk was full.
 const FLUSH_RETRY: Duration = Duration::from_secs(1);
-/// Interval between updates of the stalled work in the status.
-const STALL_REPORT_PAUSE: Duration = Duration::from_secs(1);
+/// Interval between reports of stalled work, and of replicas that may differ.
+const REPORT_PAUSE: Duration = Duration::from_secs(1);
 /// Interval between searches for abandoned uploads.
 const UPLOAD_SEARCH_PAUSE: Duration = Duration::from_secs(24 * 3600);
 /// Timeout of a maintenance command, including a possible change of leader.
@@ -102,11 +102,17 @@ async fn abort_uploads_loop(maintenance: Arc<Maintenance>) {
     }
 }
 
-/// Copies the stalled work into the status. The passes cannot do that themselves, because one may last for hours.
-async fn report_stalls_loop(maintenance: Arc<Maintenance>) {
+/// Reports stalled work, and replicas that may differ. The passes cannot do that themselves, because one may last for hours.
+async fn report_loop(maintenance: Arc<Maintenance>) {
     loop {
-        pharos_tick::tick(STALL_REPORT_PAUSE).await;
-        maintenance.local.cluster.set_problems(ProblemSource::StalledWork, maintenance.metrics.stalls.problems());
+        pharos_tick::tick(REPORT_PAUSE).await;
+        let local = &maintenance.local;
+        local.cluster.set_problems(ProblemSource::StalledWork, maintenance.metrics.stalls.problems());
+
+        // Such a replica must not stay in its group until the next pass, because its series references may be wrong.
+        if local.stores.all().iter().any(|(_, store)| store.may_differ()) {
+            local.report_damage();
+        }
     }
 }
 
@@ -137,7 +143,7 @@ impl Maintenance {
         tasks.spawn("release", Need::Optional, maintenance.clone(), release::release_loop);
         tasks.spawn("flush", Need::Optional, maintenance.clone(), flush_loop);
         tasks.spawn("compact", Need::Optional, maintenance.clone(), compaction::compact_loop);
-        tasks.spawn("stalls", Need::Optional, maintenance.clone(), report_stalls_loop);
+        tasks.spawn("stalls", Need::Optional, maintenance.clone(), report_loop);
         tasks.spawn("uploads", Need::Optional, maintenance, abort_uploads_loop);
         tasks.spawn("restart", Need::Optional, local.clone(), restart_loop);
         tasks.spawn("cache", Need::Optional, local.clone(), move |local| disk_cache::follow_loop(local, pause));

@@ -105,7 +105,9 @@ impl Partition {
                     state.append_late(&record, from_ms, &mut response, &mut counts);
                 }
 
-                state.may_differ |= counts.damaged_chunks > 0;
+                if counts.damaged_chunks > 0 {
+                    self.may_differ.store(true, Ordering::Relaxed);
+                }
                 self.metrics.count_append(&response, &counts);
                 if counts.samples > 0 {
                     self.change_log.note_samples(&record.tenant, record.touched());

@@ -30,6 +30,8 @@ const CHECKPOINT_SUFFIX: &str = ".checkpoint";
 const STAGED_SUFFIX: &str = ".tmp";
 const CHUNKS_PREFIX: &str = "chunks-";
 const DAMAGED_SUFFIX: &str = ".damaged";
+/// An empty file beside the chunk files, so that it is removed with their generation.
+const DIFFERING_MARKER: &str = "may-differ";
 const CHECKPOINTS_MAX: usize = 2;
 
 /// The directory of one partition.
@@ -198,6 +200,15 @@ impl CheckpointStore {
     /// Returns whether no Raft snapshot has replaced the state since `name` was allocated.
     pub(super) fn is_current(&self, name: CheckpointName) -> bool {
         name.generation == self.generation
+    }
+
+    /// Records that the state [may differ](super::Partition::may_differ). The caller must sync the chunk directory.
+    pub(super) fn mark_as_differing(&self) -> io::Result<()> {
+        self.files.open_or_create(&chunks_dir(&self.dir, self.generation).join(DIFFERING_MARKER)).map(drop)
+    }
+
+    pub(super) fn is_marked_as_differing(&self) -> bool {
+        self.files.open(&chunks_dir(&self.dir, self.generation).join(DIFFERING_MARKER)).is_ok()
     }
 
     /// Returns the newest intact checkpoint, and the corrupt checkpoints after it, newest first.

@@ -87,6 +87,10 @@ impl Partition {
         if !store.is_current(capture.name) {
             return Err(CheckpointError::Replaced);
         }
+        // Without a checkpoint, a restart would apply the append again.
+        if self.may_differ() {
+            store.mark_as_differing().map_err(CheckpointError::Write)?;
+        }
         capture.segments.iter().try_for_each(|segment| segment.sync()).map_err(CheckpointError::Sync)?;
         self.files.sync_dir(&capture.chunks_dir).map_err(CheckpointError::Sync)?;
         store.save(capture.name, &bytes, capture.first_segment).map_err(CheckpointError::Write)
@@ -126,6 +130,7 @@ impl Partition {
         let mut current = self.state.write();
         self.captures.complete(&current);
         *current = state;
+        self.may_differ.store(false, Ordering::Relaxed);
         self.removals.fetch_add(1, Ordering::Relaxed);
         self.charged_bytes.store(current.charged_bytes(), Ordering::Relaxed);
         self.change_log.mark_all_changed();

@@ -27,8 +27,6 @@ pub(super) struct State {
     pub(super) late: BTreeMap<TenantId, LateHeads>,
     pub(super) refs: SeriesRefTable,
     pub(super) files: ChunkFiles,
-    /// See [`super::Partition::may_differ`].
-    pub(super) may_differ: bool,
     options: HeadOptions,
     /// The number of buffered bytes that triggers the next write. It rises while writes fail, so that not every command
     /// retries.
@@ -49,7 +47,7 @@ impl State {
     ) -> Self {
         // A tenant's head is created before its late heads, so it is inserted last here.
         let by_tenant = heads.iter().rev().map(|head| (head.tenant().clone(), head.head_number())).collect();
-        Self { heads, by_tenant, late, refs, files, may_differ: false, options, flush_at: FLUSH_BYTES }
+        Self { heads, by_tenant, late, refs, files, options, flush_at: FLUSH_BYTES }
     }
 
     /// Returns the head of each tenant, without the late heads.

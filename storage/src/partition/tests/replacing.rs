@@ -47,7 +47,7 @@ fn a_corrupt_chunk_changes_neither_the_series_nor_their_references() {
 }
 
 #[test]
-fn a_replica_that_overwrites_without_a_corrupt_chunk_may_differ_after_the_chunk_is_gone() {
+fn a_replica_that_overwrites_without_a_corrupt_chunk_may_differ_after_the_chunk_is_gone_and_after_a_restart() {
     for is_corrupt in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let partition = open(dir.path()).partition;
@@ -68,6 +68,12 @@ fn a_replica_that_overwrites_without_a_corrupt_chunk_may_differ_after_the_chunk_
         partition.apply(&drop_covered(&tenant(), SAMPLES * INTERVAL_MS));
         assert!(!partition.is_damaged());
         assert_eq!(partition.may_differ(), is_corrupt);
+
+        partition.checkpoint(b"").unwrap();
+        drop(partition);
+        let restarted = open(dir.path()).partition;
+        assert!(!restarted.is_damaged());
+        assert_eq!(restarted.may_differ(), is_corrupt);
     }
 }
 

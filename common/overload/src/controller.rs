@@ -1,4 +1,4 @@
-//! Decides how far queries and pushes are held back. It is pure, and counts time in its own steps.
+//! Decides how far queries and pushes are held back. It is pure, and counts time in steps.
 //!
 //! It holds back nothing unless scrapes or rules are late *and* threads wait for a CPU. The first alone is a slow target
 //! or an election, and the second alone is a busy node. The late work may be that of a peer on the same machine.
@@ -9,6 +9,7 @@ mod tests;
 use std::time::Duration;
 
 use crate::Permits;
+use crate::deadlines::lateness;
 
 /// The time between two steps.
 pub const STEP: Duration = Duration::from_millis(500);
@@ -25,6 +26,9 @@ const PUSH_PERMITS: [f64; 5] = [32.0, 8.0, 2.0, 1.0, 0.25];
 const CANCELING_LEVEL_MIN: usize = 4;
 /// The level rises by one in each step, and falls by one after this many steps that do not need it.
 const CALM_STEPS: u32 = 10;
+
+/// A late call makes up for at most this many steps, which is enough to reach the highest level.
+const STEPS_AT_ONCE_MAX: usize = QUERY_PERMITS.len() + PUSH_PERMITS.len();
 
 /// If work has been overdue in this many steps although pushes were held back, they are not its problem. A rule group
 /// that can never be on time must not cost the senders their samples, nor the peers their queries.
@@ -64,7 +68,19 @@ pub struct Controller {
 }
 
 impl Controller {
-    pub fn step(&mut self, observed: Observation) -> Decision {
+    /// Makes the steps for the time since the last call. Under a flood, the caller waits for its turn like all other tasks,
+    /// and so do the scrapes and evaluations that have yet to begin. Its delay therefore counts as lateness.
+    pub fn advance(&mut self, observed: Observation, elapsed: Duration) -> Decision {
+        let own_lateness = lateness(elapsed.saturating_sub(STEP), STEP);
+        let observed = Observation { lateness: observed.lateness.max(own_lateness), ..observed };
+
+        for _ in 1..(elapsed.div_duration_f64(STEP) as usize).min(STEPS_AT_ONCE_MAX) {
+            self.step(observed);
+        }
+        self.step(observed)
+    }
+
+    fn step(&mut self, observed: Observation) -> Decision {
         let lateness = if observed.lacks_cpu { observed.lateness } else { 0.0 };
         self.count_futile_step(lateness);
 

@@ -33,10 +33,16 @@ pub struct UrgentWork {
 
 impl Deadlines {
     pub fn begin(&self, allowed: Duration) -> UrgentWork {
+        self.begin_late(Duration::ZERO, allowed)
+    }
+
+    /// Begins work that has already used up some of its time by waiting.
+    pub fn begin_late(&self, delay: Duration, allowed: Duration) -> UrgentWork {
+        let now = Instant::now();
         let mut state = self.0.lock();
         state.last_id += 1;
         let id = state.last_id;
-        state.running.insert(id, (Instant::now(), allowed));
+        state.running.insert(id, (now.checked_sub(delay).unwrap_or(now), allowed));
         UrgentWork { all: self.clone(), id }
     }
 
@@ -63,7 +69,7 @@ impl Deadlines {
     }
 }
 
-fn lateness(used: Duration, allowed: Duration) -> f64 {
+pub(crate) fn lateness(used: Duration, allowed: Duration) -> f64 {
     used.div_duration_f64(allowed.max(ALLOWED_MIN))
 }
 
@@ -92,5 +98,8 @@ mod tests {
 
         drop(frequent);
         assert_eq!([deadlines.take_lateness(), deadlines.take_lateness()], [0.5, 0.25]);
+
+        let _delayed = deadlines.begin_late(Duration::from_secs(6), Duration::from_secs(8));
+        assert_eq!(deadlines.take_lateness(), 0.75);
     }
 }

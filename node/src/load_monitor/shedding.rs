@@ -4,15 +4,17 @@
 use std::time::Duration;
 
 use pharos_model::metrics;
-use pharos_overload::{Controller, CpuTimes, Decision, LATE, Observation, machine_id};
+use pharos_overload::{Controller, CpuTimes, Decision, LATE, Observation, STEP, machine_id};
 use prometheus::{Gauge, IntCounterVec, IntGauge, Registry};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::App;
 
-/// The CPU times are read only from this lateness on, or for a peer, so that a healthy cluster does not pay for that.
+/// The CPU times are read only from this lateness on, after such a slow step, or for a peer, so that a healthy cluster does
+/// not pay for that.
 const MEASURED_LATENESS_MIN: f64 = LATE / 2.0;
+const SLOW_STEP: Duration = STEP.saturating_mul(2);
 /// The status shows for this long that a request was shed.
 const SHED_SHOWN_FOR: Duration = Duration::from_secs(15);
 /// It also shows that requests are held back, once that has lasted longer than the aftermath of one late scrape.
@@ -48,6 +50,7 @@ impl Metrics {
 #[derive(Debug)]
 pub(super) struct Shedding {
     controller: Controller,
+    stepped_at: Instant,
     machine: Option<String>,
     cpu_times: Option<CpuTimes>,
     holds_back_since: Option<Instant>,
@@ -62,6 +65,7 @@ impl Shedding {
     pub(super) fn new(metrics: Metrics) -> Self {
         Self {
             controller: Controller::default(),
+            stepped_at: Instant::now(),
             machine: machine_id(),
             cpu_times: None,
             holds_back_since: None,
@@ -72,8 +76,9 @@ impl Shedding {
     }
 
     pub(super) fn step(&mut self, app: &App) {
-        let observed = self.observe(app);
-        let decision = self.controller.step(observed);
+        let elapsed = std::mem::replace(&mut self.stepped_at, Instant::now()).elapsed();
+        let observed = self.observe(app, elapsed);
+        let decision = self.controller.advance(observed, elapsed);
         app.node.cluster.set_needs_cpu_on(self.machine.as_ref().filter(|_| decision.needs_help).cloned());
         let shed = [
             app.engine.throttle(&decision),
@@ -85,10 +90,11 @@ impl Shedding {
         self.record(observed, decision, shed);
     }
 
-    fn observe(&mut self, app: &App) -> Observation {
+    fn observe(&mut self, app: &App, elapsed: Duration) -> Observation {
         let lateness = app.node.deadlines.take_lateness();
         let peer_needs_help = self.machine.as_ref().is_some_and(|machine| app.node.cluster.peer_needs_cpu_on(machine));
-        let measures = (lateness >= MEASURED_LATENESS_MIN || peer_needs_help) && app.node.host.has_own_process();
+        let is_suspect = lateness >= MEASURED_LATENESS_MIN || elapsed >= SLOW_STEP || peer_needs_help;
+        let measures = is_suspect && app.node.host.has_own_process();
         let earlier = self.cpu_times.take();
         self.cpu_times = measures.then(CpuTimes::of_process);
         let readings = self.cpu_times.as_ref().zip(earlier);

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_model::TimestampMs;
+use pharos_overload::UrgentWork;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -188,7 +189,8 @@ impl GroupRunner {
 
         self.take_over_moved_rules(&mut state).await;
         let mut last = self.last_slot(&state);
-        let mut evaluated_at = self.now();
+        let leads_since = self.now();
+        let mut evaluated_at = leads_since;
         let mut warned_of_clock = false;
         let ahead_max = AHEAD_MAX_MS.max(*interval_ms);
 
@@ -204,6 +206,7 @@ impl GroupRunner {
             let extra = extra_at.filter(|at| *at <= now).map(|_| Due { slot: now, missed: 0 });
             if let Some(Due { slot, missed }) = self.slots.due(last, now).or(extra) {
                 metrics.missed(missed);
+                let _urgent = self.begin_urgent_work(slot.max(leads_since));
                 if !self.evaluate(&mut state, slot, &metrics).await {
                     info!(
                         file = self.configured.file,
@@ -246,11 +249,16 @@ impl GroupRunner {
         state.slot.unwrap_or_else(|| self.slots.newest(self.now())).max(self.last_slot_before_recovery())
     }
 
+    /// An evaluation that begins late, for example after a long one, has that much less time.
+    fn begin_urgent_work(&self, due_at: TimestampMs) -> Option<UrgentWork> {
+        let interval = Duration::from_millis(self.configured.interval_ms.unsigned_abs());
+        let delay = until(self.now(), due_at).min(interval);
+        self.ports.store.deadlines().map(|deadlines| deadlines.begin_late(delay, interval))
+    }
+
     /// Evaluates a slot, and sends the alerts once they are committed. Returns false if another node has evaluated the
     /// group in the meantime.
     async fn evaluate(&self, state: &mut GroupState, slot: TimestampMs, metrics: &GroupMetrics) -> bool {
-        let interval = Duration::from_millis(self.configured.interval_ms.unsigned_abs());
-        let _urgent = self.ports.store.deadlines().map(|deadlines| deadlines.begin(interval));
         self.adopt_emergency_alerts(state).await;
         let newest = Mutex::new(NotifiedState { slot: None, ..NotifiedState::of(state) });
         let notify = |state: &GroupState, is_newest| {

@@ -151,3 +151,13 @@ fn queries_keep_a_permit_and_everything_is_released_within_a_minute() {
     assert_eq!(after(50, 0.0), Decision { level: 6, queries: Some(0.0625), ..Decision::default() });
     assert_eq!(after(60, 0.0), Decision::default());
 }
+
+#[test]
+fn a_caller_that_a_flood_delays_makes_up_for_its_steps() {
+    let level_after =
+        |observed, seconds| Controller::default().advance(observed, Duration::from_secs_f64(seconds)).level;
+    assert_eq!([0.5, 0.9, 2.0, 60.0].map(|seconds| level_after(starved(0.9), seconds)), [1, 1, 4, 11]);
+    // No evaluation has begun yet.
+    assert_eq!([2.0, 3.0, 6.0].map(|seconds| level_after(starved(0.0), seconds)), [0, 6, 11]);
+    assert_eq!(level_after(Observation { lacks_cpu: false, ..starved(0.9) }, 60.0), 0, "the process was suspended");
+}

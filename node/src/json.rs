@@ -27,22 +27,30 @@ pub fn write_stats(out: &mut Vec<u8>, stats: &QueryStats, detail: StatsDetail) {
     .expect("a Vec takes every write");
 
     out.extend_from_slice(br#","samples":{"#);
-    if let (StatsDetail::All, Some(steps)) = (detail, &stats.samples_per_step) {
-        out.extend_from_slice(br#""totalQueryableSamplesPerStep":"#);
-        write_list(out, steps, |out, (ts, samples)| {
-            out.push(b'[');
-            write_timestamp(out, *ts);
-            write!(out, ",{samples}]").expect("a Vec takes every write");
-        });
-        out.push(b',');
+    let steps = stats.samples_per_step.as_ref().filter(|_| matches!(detail, StatsDetail::All));
+    if let Some(steps) = steps {
+        write_steps(out, "totalQueryableSamplesPerStep", steps);
     }
+    write!(out, r#""totalQueryableSamples":{},"#, stats.total_queryable_samples).expect("a Vec takes every write");
 
-    write!(
-        out,
-        r#""totalQueryableSamples":{},"peakSamples":{}}}}}"#,
-        stats.total_queryable_samples, stats.peak_samples
-    )
-    .expect("a Vec takes every write");
+    if let Some(steps) = steps {
+        let reused = stats.reused.per_step.iter().chain(std::iter::repeat(&0));
+        let read = steps.iter().zip(reused).map(|((ts, samples), reused)| (*ts, samples.saturating_sub(*reused)));
+        write_steps(out, "samplesReadPerStep", &Vec::from_iter(read));
+    }
+    let read = stats.total_queryable_samples.saturating_sub(stats.reused.total);
+    write!(out, r#""samplesRead":{read},"peakSamples":{}}}}}"#, stats.peak_samples).expect("a Vec takes every write");
+}
+
+/// Writes a field with the number of samples at each step, and a comma.
+fn write_steps(out: &mut Vec<u8>, name: &str, steps: &[(i64, u64)]) {
+    write!(out, r#""{name}":"#).expect("a Vec takes every write");
+    write_list(out, steps, |out, (ts, samples)| {
+        out.push(b'[');
+        write_timestamp(out, *ts);
+        write!(out, ",{samples}]").expect("a Vec takes every write");
+    });
+    out.push(b',');
 }
 
 pub fn write_list<T>(out: &mut Vec<u8>, items: &[T], mut write: impl FnMut(&mut Vec<u8>, &T)) {

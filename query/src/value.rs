@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pharos_model::{FloatHistogram, LabelSet, Sample, TimestampMs};
 
+use crate::exec::ReusedSamples;
 use crate::memory::ResultMemory;
 pub use crate::point::Point;
 use crate::warning::Warning;
@@ -67,6 +68,8 @@ pub struct QueryStats {
     pub peak_samples: u64,
     /// The samples read at each step, if requested.
     pub samples_per_step: Option<Vec<(TimestampMs, u64)>>,
+    /// The part of those samples that was not read from storage anew.
+    pub reused: ReusedSamples,
     /// The resolution of the coarsest data file read, or 0 if only raw samples were read.
     pub resolution_ms: i64,
     /// Wall-clock seconds. This field and the next four cover the whole evaluation, preparation (parsing and lowering),

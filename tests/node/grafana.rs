@@ -161,6 +161,7 @@ fn stats_are_included_on_request() {
     let (_, body) = node.post_form("/api/v1/query", &[("query", "up"), ("stats", "all")]);
     let stats = &json(&body)["data"]["stats"];
     assert_eq!(stats["samples"]["totalQueryableSamples"], 2, "{body}");
+    assert_eq!(stats["samples"]["samplesRead"], 2, "{body}");
     assert!(stats["timings"]["evalTotalTime"].is_number());
 }
 

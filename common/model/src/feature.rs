@@ -194,6 +194,8 @@ features! {
     ImportedHistograms = 10,
     /// Workers report an outdated layout, an unreadable replica and a request that can never fit as typed failures.
     TypedFailures = 10,
+    /// Workers report how many of the samples in the windows of a fragment they have read only once.
+    ReusedSamples = 10,
     /// The metadata stores cells, and the controller keeps the replicas of a partition in one.
     Cells = 10,
     /// Workers join their series with rows that the plan carries.

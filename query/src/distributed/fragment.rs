@@ -268,18 +268,7 @@ impl Partition {
 
         let trailer = match next {
             Ok(Some(batch)) => return Ok(Some(batch.into_record())),
-            Ok(None) if self.running.query.fetch_counter.is_limited() => {
-                let query = &self.running.query;
-                StreamTrailer::Counted(
-                    self.running.report(),
-                    query.coarsest_ms(),
-                    query.fetch_counter.take_unreported(),
-                )
-            }
-            Ok(None) => match self.running.query.coarsest_ms() {
-                0 => StreamTrailer::Done(self.running.report()),
-                resolution_ms => StreamTrailer::Downsampled(self.running.report(), resolution_ms),
-            },
+            Ok(None) => self.running.success(),
             Err(error) => StreamTrailer::Failed(self.running.failure(&error)),
         };
 
@@ -290,13 +279,26 @@ impl Partition {
 }
 
 impl Running {
-    /// Returns the annotations and statistics to send when an output stream has finished. The last stream to finish
-    /// carries those of the whole fragment, and the others send an empty report.
-    fn report(&self) -> QueryReport {
+    /// Returns the trailer of an output stream that has finished. The last stream to finish carries the annotations and
+    /// statistics of the whole fragment, and the others send an empty report.
+    fn success(&self) -> StreamTrailer {
+        let query = &self.query;
         let is_last = self.open.fetch_sub(1, Ordering::AcqRel) == 1;
-        if !is_last {
-            return QueryReport::default();
+        let (report, reused) = if is_last { (self.report(), query.reused.get()) } else { Default::default() };
+        let resolution_ms = query.coarsest_ms();
+        let fetched = query.fetch_counter.is_limited().then(|| query.fetch_counter.take_unreported());
+
+        if reused.total > 0 && Feature::ReusedSamples.is_in((self.worker_context.protocol)()) {
+            return StreamTrailer::Reusing(report, resolution_ms, fetched.unwrap_or_default(), reused);
         }
+        match (fetched, resolution_ms) {
+            (Some(fetched), _) => StreamTrailer::Counted(report, resolution_ms, fetched),
+            (None, 0) => StreamTrailer::Done(report),
+            (None, _) => StreamTrailer::Downsampled(report, resolution_ms),
+        }
+    }
+
+    fn report(&self) -> QueryReport {
         let mut report = self.query.report();
         if let Some(plan) = &self.measured {
             add_figures(plan, &mut report.operators);

@@ -122,26 +122,27 @@ impl Received {
     }
 
     fn apply(&mut self, trailer: StreamTrailer) -> Result<()> {
-        if let StreamTrailer::Counted(_, _, fetched) = trailer {
-            self.query.fetch_counter.add(fetched).map_err(fail)?;
-        }
-        if let StreamTrailer::Downsampled(_, resolution_ms) | StreamTrailer::Counted(_, resolution_ms, _) = trailer {
-            self.query.record_resolution(resolution_ms);
-        }
-
-        match trailer {
-            StreamTrailer::Done(mut report)
-            | StreamTrailer::Downsampled(mut report, _)
-            | StreamTrailer::Counted(mut report, ..) => {
-                let operators = std::mem::take(&mut report.operators);
-                if !operators.is_empty() {
-                    self.figures.lock()[self.task] = operators;
-                }
-                self.query.merge_report(report.counting(self.evaluations));
+        let (mut report, resolution_ms, fetched) = match trailer {
+            StreamTrailer::Done(report) => (report, 0, None),
+            StreamTrailer::Downsampled(report, resolution_ms) => (report, resolution_ms, None),
+            StreamTrailer::Counted(report, resolution_ms, fetched) => (report, resolution_ms, Some(fetched)),
+            StreamTrailer::Reusing(report, resolution_ms, fetched, reused) => {
+                self.query.reused.merge(reused, self.evaluations);
+                (report, resolution_ms, Some(fetched))
             }
             StreamTrailer::Failed(failure) => return Err(fail(failure.of(&self.worker))),
             StreamTrailer::Matches(record) => return self.query.matches.add(record, &self.pool),
+        };
+
+        if let Some(fetched) = fetched {
+            self.query.fetch_counter.add(fetched).map_err(fail)?;
         }
+        self.query.record_resolution(resolution_ms);
+        let operators = std::mem::take(&mut report.operators);
+        if !operators.is_empty() {
+            self.figures.lock()[self.task] = operators;
+        }
+        self.query.merge_report(report.counting(self.evaluations));
 
         self.records = None;
         Ok(())

@@ -303,6 +303,7 @@ fn remarks_and_counts_come_over_the_boundary() {
         assert_eq!(theirs.value, own.value, "{text}");
         assert_eq!((&theirs.warnings, &theirs.infos), (&own.warnings, &own.infos), "{text}");
         assert_eq!(theirs.stats.total_queryable_samples, own.stats.total_queryable_samples, "{text}");
+        assert_eq!(theirs.stats.reused.total, own.stats.reused.total, "{text}");
         assert_eq!(theirs.stats.samples_per_step, own.stats.samples_per_step, "{text}");
         assert!(theirs.stats.peak_samples > 0, "{text}");
     }

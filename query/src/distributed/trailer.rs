@@ -6,7 +6,7 @@ use pharos_storage::select::ReadError;
 
 use crate::error::QueryError;
 use crate::exec::context::PHASES;
-use crate::exec::{MatchRecord, OperatorStats, OperatorTotals, QueryReport};
+use crate::exec::{MatchRecord, OperatorStats, OperatorTotals, QueryReport, ReusedSamples};
 use crate::fetch_limits::{FetchLimitError, Fetched};
 use crate::placement::{WorkerId, WorkerUnits};
 use crate::plan::PlanEstimate;
@@ -24,6 +24,8 @@ pub(super) enum StreamTrailer {
     Counted(QueryReport, i64, Fetched),
     /// Precedes the outcome of a fragment with a broadcast join, any number of times.
     Matches(MatchRecord),
+    /// Like `Counted`, with the samples that were reused. Sent only if there are any, and with [`Feature::ReusedSamples`].
+    Reusing(QueryReport, i64, Fetched, ReusedSamples),
 }
 
 /// The wire form of a [`QueryError`].
@@ -102,6 +104,7 @@ impl Failure {
 }
 
 wire_struct!(QueryReport { annotations, samples_read, samples_peak, samples_per_step, operators });
+wire_struct!(ReusedSamples { total, per_step });
 wire_struct!(MatchRecord { join, duplicate, results });
 wire_struct!(OperatorStats { given, read });
 wire_struct!(OperatorTotals { figures, seconds });
@@ -112,6 +115,7 @@ wire_enum!(StreamTrailer {
     2 = Downsampled(report, resolution_ms),
     3 = Counted(report, resolution_ms, fetched),
     4 = Matches(record),
+    5 = Reusing(report, resolution_ms, fetched, reused),
 });
 wire_enum!(Failure {
     0 = Execution(text),
@@ -202,6 +206,15 @@ mod tests {
         let kept = b"\x04\x02\x01\x07\x02no\x02\x09\x08";
         assert_eq!(StreamTrailer::Matches(record.clone()).to_bytes(), kept);
         assert_eq!(StreamTrailer::from_bytes(kept), Ok(StreamTrailer::Matches(record)));
+    }
+
+    #[test]
+    fn reused_samples_have_their_kept_bytes() {
+        let reused = ReusedSamples { total: 3, per_step: vec![0, 3] };
+        let trailer = StreamTrailer::Reusing(QueryReport::default(), 0, Fetched::default(), reused);
+        let kept = b"\x05\0\0\0\0\0\0\0\0\x03\x02\0\x03";
+        assert_eq!(trailer.to_bytes(), kept);
+        assert_eq!(StreamTrailer::from_bytes(kept), Ok(trailer));
     }
 
     #[test]

@@ -95,6 +95,7 @@ impl QueryRun<'_> {
             total_queryable_samples: query.samples_read(),
             peak_samples: query.samples_peak(),
             samples_per_step: query.samples_per_step(),
+            reused: query.reused.get(),
             resolution_ms: query.coarsest_ms(),
             eval_total_secs: (done - started).as_secs_f64(),
             query_preparation_secs: (prepared - started).as_secs_f64(),

@@ -451,6 +451,29 @@ fn a_query_that_does_not_get_its_turn_says_where_it_waited() {
 }
 
 #[test]
+fn a_sample_is_reused_by_each_further_window_that_has_it() {
+    let engine = engine(series(2), EngineOptions::default());
+    let range = QueryRange { start_ms: 0, end_ms: 20_000, step: Duration::from_secs(10) };
+    let cases = [
+        ("count_over_time(m[15s])", vec![0, 2, 2]),
+        ("count_over_time(m[10s])", vec![0, 0, 0]),
+        ("count_over_time(m[15s:10s])", vec![2, 4, 4]),
+    ];
+    for (text, per_step) in cases {
+        let reused = |per_step_stats| {
+            let options = QueryOptions { per_step_stats, ..QueryOptions::default() };
+            block_on(engine.range(&TenantId::anonymous(), text, range, options)).unwrap().stats.reused
+        };
+        let total: u64 = per_step.iter().sum();
+        assert_eq!(
+            (reused(false).total, reused(true).total, reused(true).per_step),
+            (total, total, per_step),
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn reads_are_counted_per_step_on_request() {
     let engine = engine(series(2), EngineOptions::default());
     let options = QueryOptions { per_step_stats: true, ..QueryOptions::default() };

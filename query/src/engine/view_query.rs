@@ -95,6 +95,7 @@ impl QueryRun<'_> {
         let stats = QueryStats {
             total_queryable_samples: context.samples_read(),
             peak_samples: context.samples_peak(),
+            reused: context.reused.get(),
             eval_total_secs: total.saturating_sub(turn.queued).as_secs_f64(),
             exec_queue_secs: turn.queued.as_secs_f64(),
             exec_total_secs: total.as_secs_f64(),

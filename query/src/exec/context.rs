@@ -19,6 +19,7 @@ use super::match_log::MatchLog;
 use super::probe::Probe;
 use super::read_id::ReadId;
 use super::report::QueryReport;
+use super::reuse::ReuseCounter;
 use super::shared_scans::SharedScans;
 use crate::annotation::Annotations;
 use crate::error::{QueryError, fail};
@@ -105,6 +106,7 @@ pub struct QueryContext {
     held: AtomicU64,
     held_peak: AtomicU64,
     read: AtomicU64,
+    pub reused: ReuseCounter,
     /// The resolution of the coarsest data file read, or 0 if only raw samples were read.
     coarsest_ms: AtomicI64,
     /// Bytes that this node has read from the object store.
@@ -153,6 +155,7 @@ impl QueryContext {
             held: AtomicU64::new(0),
             held_peak: AtomicU64::new(0),
             read: AtomicU64::new(0),
+            reused: ReuseCounter::default(),
             coarsest_ms: AtomicI64::new(0),
             fetched: AtomicU64::new(0),
             per_step: None,
@@ -340,6 +343,12 @@ impl QueryContext {
             let at = if grid == own { step } else { counts.len() - 1 };
             counts[at] += samples;
         }
+    }
+
+    /// Like [`Self::count_read_at`], for the part of those samples that was [reused](super::reuse).
+    pub fn count_reused_at(&self, grid: &Grid, reused: impl Iterator<Item = (usize, u64)>) {
+        let Some((own, _)) = &self.per_step else { return };
+        self.reused.add_at(reused.map(|(step, samples)| (if grid == own { step } else { own.n - 1 }, samples)));
     }
 
     /// Records the resolution of a data file that was read.

@@ -83,6 +83,16 @@ impl OperatorContext {
         self.query.count_read_at(&self.grid, reads.map(|(step, samples)| (step, samples * evaluations)));
     }
 
+    /// Counts the part of the samples that was [reused](super::reuse).
+    pub(super) fn count_reused(&self, samples: u64) {
+        self.query.reused.add(samples * u64::from(self.evaluations));
+    }
+
+    pub(super) fn count_reused_at(&self, reused: impl Iterator<Item = (usize, u64)>) {
+        let evaluations = u64::from(self.evaluations);
+        self.query.count_reused_at(&self.grid, reused.map(|(step, samples)| (step, samples * evaluations)));
+    }
+
     /// Runs work outside of polling the node's stream, and adds its duration to the node's busy time.
     pub(super) fn timed<T>(&self, work: impl FnOnce() -> T) -> T {
         let started = self.query.clock().monotonic();

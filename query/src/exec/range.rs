@@ -34,12 +34,20 @@ pub(super) struct RangeEval {
     arg_spans: Vec<Span>,
     /// The name and type of the metric that was last checked for being a counter.
     judged: Option<(String, String)>,
+    /// Whether the samples are the results of a subquery, and not from storage.
+    is_over_subquery: bool,
 }
 
 impl RangeEval {
     pub(super) fn new(call: &RangeCall, window: RangeWindow, grid: Grid, params: Vec<ScalarArg>) -> Self {
         let kernel = RangeKernel::new(call.function, grid, window, params);
-        Self { kernel, function: call.function, arg_spans: call.arg_spans.clone(), judged: None }
+        Self {
+            kernel,
+            function: call.function,
+            arg_spans: call.arg_spans.clone(),
+            judged: None,
+            is_over_subquery: false,
+        }
     }
 
     /// Evaluates one series. `labels` are its labels before the function is applied. `samples` must not contain
@@ -79,6 +87,7 @@ impl RangeEval {
 
         if self.kernel.window().selection == Selection::Plain && !query.counts_per_step() {
             call.count_read(self.kernel.samples_read());
+            call.count_reused(self.reused_floats(samples.floats.ts));
         } else {
             self.count(samples.floats.ts, |range| range.len() as u64, call);
         }
@@ -105,32 +114,58 @@ impl RangeEval {
         }
     }
 
-    /// Counts the samples in each step's window as read. `weight` returns the sample count of an index range.
-    fn count(&self, ts: &[TimestampMs], weight: impl Fn(Range<usize>) -> u64, call: &OperatorContext) {
+    /// Returns how many of the floats that the kernel has counted were reused, without visiting the steps.
+    fn reused_floats(&self, ts: &[TimestampMs]) -> u64 {
         let grid = self.kernel.grid();
         let window = self.kernel.window();
+        if self.is_over_subquery {
+            return self.kernel.samples_read();
+        }
+        let overlap = grid.n > 1 && (window.at_ms.is_some() || grid.step_ms < window.range_ms);
+        if !overlap {
+            return 0;
+        }
+
+        let first = ts.partition_point(|ts| *ts <= self.window_end(0).saturating_sub(window.range_ms));
+        let end = ts.partition_point(|ts| *ts <= self.window_end(grid.n - 1));
+        self.kernel.samples_read().saturating_sub(end.saturating_sub(first) as u64)
+    }
+
+    fn window_end(&self, step: usize) -> TimestampMs {
+        let window = self.kernel.window();
+        window.at_ms.unwrap_or(self.kernel.grid().at(step)).saturating_sub(window.offset_ms)
+    }
+
+    /// Counts the samples in each step's window as read. `weight` returns the sample count of an index range.
+    fn count(&self, ts: &[TimestampMs], weight: impl Fn(Range<usize>) -> u64, call: &OperatorContext) {
+        let range_ms = self.kernel.window().range_ms;
         let mut first = 0;
         let mut end = 0;
-        let mut total = 0u64;
-        let mut read_at = |step: usize| {
-            let window_end = window.at_ms.unwrap_or(grid.at(step)).saturating_sub(window.offset_ms);
+        let mut total = 0;
+        let mut total_reused = 0;
+        let mut per_step = Vec::new();
+
+        for step in 0..self.kernel.grid().n {
+            let window_end = self.window_end(step);
+            let previous_end = end;
             while end < ts.len() && ts[end] <= window_end {
                 end += 1;
             }
-            while first < end && ts[first] <= window_end.saturating_sub(window.range_ms) {
+            while first < end && ts[first] <= window_end.saturating_sub(range_ms) {
                 first += 1;
             }
-            weight(first..end)
-        };
 
-        if call.query.counts_per_step() {
-            let reads: Vec<(usize, u64)> = (0..grid.n).map(|step| (step, read_at(step))).collect();
-            total = reads.iter().map(|(_, samples)| samples).sum();
-            call.count_read_at(reads.into_iter());
-        } else {
-            (0..grid.n).for_each(|step| total += read_at(step));
+            let read = weight(first..end);
+            let reused = if self.is_over_subquery { read } else { read - weight(first.max(previous_end)..end) };
+            total += read;
+            total_reused += reused;
+            per_step.extend(call.query.counts_per_step().then_some((read, reused)));
         }
+
         call.count_read(total);
+        call.count_reused(total_reused);
+        call.count_read_at(per_step.iter().map(|(read, _)| *read).enumerate());
+        call.count_reused_at(per_step.iter().map(|(_, reused)| *reused).enumerate());
     }
 }
 
@@ -153,7 +188,7 @@ pub(super) fn over_subquery(call: OperatorContext) -> Result<RowStream> {
             lookback_ms: 0,
         };
         let mut rows_eval = RowsEval {
-            range: RangeEval::new(range_call, kernel_window, call.grid, params),
+            range: RangeEval { is_over_subquery: true, ..RangeEval::new(range_call, kernel_window, call.grid, params) },
             inner,
             names: *names,
             samples: SampleColumns::default(),

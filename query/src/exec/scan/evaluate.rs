@@ -156,6 +156,7 @@ impl Evaluator {
                 if omissions.condensed_samples > 0 {
                     // They are in the window of every step.
                     self.call.count_read(omissions.condensed_samples * grid.n as u64);
+                    self.call.count_reused(omissions.condensed_samples * grid.n.saturating_sub(1) as u64);
                 }
 
                 let live = instant::without_stale(samples, &mut self.live);

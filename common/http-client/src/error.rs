@@ -45,20 +45,22 @@ pub struct RequestError {
     pub problem: String,
     /// Whether the server may have received the request. If not, the request is safe to retry.
     pub may_have_arrived: bool,
+    /// Whether the kernel of this machine had no memory for the request, which says nothing about the server.
+    pub is_out_of_memory: bool,
 }
 
 impl RequestError {
     /// Returns the error for a request that exceeded the caller's deadline.
     pub fn timeout(url: &Url) -> Self {
-        Self { url: shown(url), problem: "context deadline exceeded".into(), may_have_arrived: true }
+        Self::new(url, "context deadline exceeded".into())
     }
 
     pub(super) fn client(url: &Url, error: ClientError) -> Self {
-        Self { url: shown(url), problem: error.to_string(), may_have_arrived: false }
+        Self { may_have_arrived: false, ..Self::new(url, error.to_string()) }
     }
 
     pub(super) fn redirects(url: &Url) -> Self {
-        Self { url: shown(url), problem: too_many_redirects(), may_have_arrived: true }
+        Self::new(url, too_many_redirects())
     }
 
     /// Returns the text for the `lastError` of a target, which has the parameters of its URL, as in Prometheus.
@@ -71,12 +73,16 @@ impl RequestError {
     }
 
     pub(super) fn transport(url: &Url, error: &SendError) -> Self {
-        Self { url: shown(url), problem: transport_problem(url, error), may_have_arrived: !error.is_connect() }
+        Self {
+            may_have_arrived: !error.is_connect(),
+            is_out_of_memory: error.io_kind() == Some(io::ErrorKind::OutOfMemory),
+            ..Self::new(url, transport_problem(url, error))
+        }
     }
-}
 
-fn shown(url: &Url) -> Box<RedactedUrl> {
-    Box::new(url.clone().into())
+    fn new(url: &Url, problem: String) -> Self {
+        Self { url: Box::new(url.clone().into()), problem, may_have_arrived: true, is_out_of_memory: false }
+    }
 }
 
 fn too_many_redirects() -> String {
@@ -102,25 +108,25 @@ impl SendError {
             Self::Blocked(_) => true,
         }
     }
+
+    /// Returns the causes, the innermost last.
+    fn causes(&self) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+        std::iter::successors(self.source(), |cause| (*cause).source())
+    }
+
+    fn io_kind(&self) -> Option<io::ErrorKind> {
+        self.causes().filter_map(|cause| cause.downcast_ref::<io::Error>()).last().map(io::Error::kind)
+    }
 }
 
 /// Describes the root cause of a transport error. The outer errors are not used because they quote the URL, including
 /// its password.
 fn transport_problem(url: &Url, error: &SendError) -> String {
-    let mut root: &(dyn std::error::Error + 'static) = error;
-    let mut io_kind = None;
-    while let Some(source) = root.source() {
-        root = source;
-        io_kind = root.downcast_ref::<io::Error>().map(io::Error::kind).or(io_kind);
-    }
-
-    if error.source().is_none() {
-        return "request failed".into();
-    }
+    let Some(root) = error.causes().last() else { return "request failed".into() };
 
     let host = url.host_str().unwrap_or_default();
     let address = format!("{host}:{}", url.port_or_known_default().unwrap_or_default());
-    match (error.is_connect(), io_kind) {
+    match (error.is_connect(), error.io_kind()) {
         (true, Some(io::ErrorKind::ConnectionRefused)) => format!("dial tcp {address}: connect: connection refused"),
         (true, _) if root.to_string().contains("lookup") => format!("dial tcp: lookup {host}: {root}"),
         (true, Some(io::ErrorKind::NetworkUnreachable)) => {

@@ -23,6 +23,7 @@ impl Hindrance {
     pub(super) fn from_scrape(error: &ScrapeError, config: &ScrapeConfig) -> Option<Self> {
         match error {
             ScrapeError::BodyMemory => Some(Self::BodyMemory),
+            ScrapeError::Request(error) if error.is_out_of_memory => Some(Self::BodyMemory),
             ScrapeError::BodyCpu => Some(Self::Cpu),
             ScrapeError::BodySizeLimit if config.body_size_limit.0 == 0 => Some(Self::DefaultLimit),
             ScrapeError::SampleLimit if config.sample_limit == 0 => Some(Self::DefaultLimit),

@@ -59,7 +59,7 @@ pub use body_budget::BODIES_BYTES_MAX;
 pub use manager::{PoolError, ScrapeManager};
 pub use metrics::ScrapeMetrics;
 pub use ownership::{Ownership, OwnsAll};
-pub use starvation::StarvationListener;
+pub use starvation::{Starvation, StarvationListener};
 pub use status::{Health, ScrapeStatus, TargetStatus};
 pub use target::Target;
 

@@ -13,6 +13,7 @@ mod catch_up;
 mod head;
 mod plan;
 mod session;
+pub mod starved;
 mod store;
 mod targets;
 

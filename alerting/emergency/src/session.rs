@@ -83,6 +83,7 @@ pub(crate) async fn run(context: Arc<Context>, outage: OutageStart, witness: Arc
             outage,
             started_at: context.clock.now_ms(),
             lookback_ms: context.lookback_ms,
+            starvations: Default::default(),
         };
         prepared.push((prepare(&context, &regular, head, surveyor), regular));
     }

@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pharos_ingest::scrape::{Ownership, ScrapeStatus};
+use pharos_ingest::scrape::{Ownership, ScrapeStatus, Starvation};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, Layout, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
-use pharos_rules::gap::HOLD_MAX_MS;
+use pharos_rules::gap::{Gap, HOLD_MAX_MS, Starvations};
 use pharos_rules::store::Store;
 use tokio::sync::watch;
 
-use crate::catch_up;
 use crate::context::Host;
 use crate::head::TenantHead;
+use crate::{catch_up, starved};
 
 /// The failure detector notices an outage within this time.
 const DETECTION_MS: i64 = 10_000;
@@ -155,6 +155,7 @@ pub(crate) struct Surveyor {
     /// When this node began to scrape.
     pub started_at: TimestampMs,
     pub lookback_ms: i64,
+    pub starvations: Mutex<Starvations>,
 }
 
 impl Surveyor {
@@ -208,8 +209,20 @@ impl Surveyor {
     pub(crate) fn starved(&self, tenant: &TenantId, now: TimestampMs) -> HashSet<LabelSet> {
         let pools = self.scrapes.pools();
         let active = pools.values().flat_map(|pool| &pool.active).filter(|status| status.target.tenant == *tenant);
-        let starved = active.filter(|status| status.starved_since().is_some_and(|since| now - since <= HOLD_MAX_MS));
+        let is_held =
+            |starvation: Starvation| starvation.until_ms.is_none() && now - starvation.since_ms <= HOLD_MAX_MS;
+        let starved = active.filter(|status| status.last_starvation().is_some_and(is_held));
         starved.map(|status| key(&status.target.labels)).collect()
+    }
+
+    /// Returns the gaps that such a lack has caused in this emergency. A range still reads them after they have ended.
+    pub(crate) fn starvation_gaps(&self, tenant: &TenantId, now: TimestampMs) -> Vec<Gap> {
+        let mut targets = starved::recent(&self.scrapes, now);
+        targets.retain(|target| target.tenant == tenant.as_str());
+
+        let mut starvations = self.starvations.lock();
+        starvations.record(&targets, now);
+        starvations.gaps(now).collect()
     }
 
     /// Returns the `up` series of the targets that this node has not scraped yet, and since when a stored scrape is current.

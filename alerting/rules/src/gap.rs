@@ -2,6 +2,7 @@
 //! `docs/adr/0063-missing-input.md` has the reasons for the bounds. Nothing here reads a clock or does I/O.
 
 mod outage;
+mod starvation;
 mod tracker;
 
 use pharos_model::time::rfc3339;
@@ -9,6 +10,7 @@ use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 pub use self::outage::Outage;
+pub use self::starvation::{Starvations, StarvedTarget, failed_targets};
 pub use self::tracker::{GapTracker, SharedPeriods};
 use crate::doubt::Effect;
 use crate::inputs::Input;
@@ -19,7 +21,7 @@ pub const LASTING_MS: i64 = 20_000;
 pub const RELAPSE_MS: i64 = 30_000;
 /// After a gap, targets have this long to be scraped again, and senders to catch up. A series that was silent for this
 /// long before a gap has ended by itself.
-pub(crate) const CATCH_UP_MS: i64 = 120_000;
+pub const CATCH_UP_MS: i64 = 120_000;
 /// No gap holds anything back for longer than this after its end, and no failed scrape or write after its start.
 /// Neither is a result withheld for longer while some of its series have current samples.
 pub const HOLD_MAX_MS: i64 = 300_000;
@@ -27,6 +29,10 @@ pub const HOLD_MAX_MS: i64 = 300_000;
 const UNCHECKED_MS: i64 = 30_000;
 /// A gap begins at the last check that found no fault. Samples may still have been stored for this long.
 pub(crate) const ONSET_MS: i64 = 10_000;
+/// A gap is forgotten this long after its end. That leaves time for rules with a query offset.
+const KEPT_MS: i64 = 900_000;
+/// The history of a peer whose clock differs by more is ignored, because it would hide an outage.
+const CLOCK_DIFFERENCE_MAX_MS: i64 = 10_000;
 /// Nodes resume their scrapes within this time after a gap.
 const RESUMPTION_MS: i64 = 15_000;
 /// The longest usual distance between two samples of a series, with a margin.
@@ -61,15 +67,6 @@ pub enum Cause {
         job: String,
         instance: String,
     },
-}
-
-/// A target whose scrapes a node has failed since `since_ms`, for lack of memory or CPU.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct StarvedTarget {
-    pub tenant: String,
-    pub job: String,
-    pub instance: String,
-    pub since_ms: TimestampMs,
 }
 
 impl Gap {
@@ -196,7 +193,7 @@ impl Gap {
 }
 
 /// Returns the job and the instance of a series.
-pub(crate) fn target_of(series: &LabelSet) -> (&str, &str) {
+pub fn target_of(series: &LabelSet) -> (&str, &str) {
     (series.get_or_empty("job"), series.get_or_empty("instance"))
 }
 
@@ -211,7 +208,7 @@ pub(crate) fn effect_of_thin_range(input: &Input) -> Effect {
 }
 
 /// Returns the effect of a series that lacks its newest samples. A count that is too high even without them is proven.
-pub(crate) fn effect_of_old_samples(input: &Input) -> Effect {
+pub fn effect_of_old_samples(input: &Input) -> Effect {
     let is_lower_bound = input.accumulates && !input.fires_when_low && !input.is_ratio;
     if is_lower_bound { Effect::HoldsEnd } else { Effect::HoldsAll }
 }

@@ -415,7 +415,7 @@ impl ScrapeLoop {
         }
         // Until now, rules have read the `up` of the previous scrape.
         if !is_starved {
-            self.live.end_starvation();
+            self.live.end_starvation(clock.now_ms());
         }
         self.hindered = hindrance.map(|hindrance| HinderedTarget::new(hindrance, &self.options.metrics));
     }

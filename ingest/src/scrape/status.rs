@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::metadata::MetadataCache;
+use super::starvation::Starvation;
 use super::summary::{DiscoveredTarget, TargetSummary};
 use super::target::Target;
 
@@ -56,20 +57,24 @@ pub(super) struct TargetState {
     pub(super) last: Mutex<LastScrape>,
     pub(super) metadata: Mutex<MetadataCache>,
     pub(super) samples: AtomicU64,
-    pub(super) starved_since: Mutex<Option<TimestampMs>>,
+    starvation: Mutex<Option<Starvation>>,
 }
 
 impl TargetState {
     /// Returns false if the previous scrape was starved too.
     pub(super) fn begin_starvation(&self, at: TimestampMs) -> bool {
-        let mut since = self.starved_since.lock();
-        let begins = since.is_none();
-        since.get_or_insert(at);
+        let mut starvation = self.starvation.lock();
+        let begins = starvation.is_none_or(|last| last.until_ms.is_some());
+        if begins {
+            *starvation = Some(Starvation { since_ms: at, until_ms: None });
+        }
         begins
     }
 
-    pub(super) fn end_starvation(&self) {
-        *self.starved_since.lock() = None;
+    pub(super) fn end_starvation(&self, now: TimestampMs) {
+        if let Some(last) = &mut *self.starvation.lock() {
+            last.until_ms.get_or_insert(now);
+        }
     }
 }
 
@@ -87,10 +92,8 @@ impl TargetStatus {
         self.live.last.lock().clone()
     }
 
-    /// Returns the time of the first of the scrapes that this node has failed for lack of memory or CPU, if the last one was
-    /// among them.
-    pub fn starved_since(&self) -> Option<TimestampMs> {
-        *self.live.starved_since.lock()
+    pub fn last_starvation(&self) -> Option<Starvation> {
+        *self.live.starvation.lock()
     }
 
     /// Returns the number of samples in the last successful scrape.

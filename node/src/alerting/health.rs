@@ -143,7 +143,7 @@ impl HealthMonitor {
             appends_failed_for_ms: failure.as_ref().map(|failure| failure.lasted.as_millis() as u64),
             stale_rules: self.tenants.stale_rules().into_iter().chain(self.rules.stale_rules()).collect(),
             time_zone: local_zone::description(),
-            starved_targets: starved::targets(&self.scrapes),
+            starved_targets: starved::targets(&self.scrapes, node.clock().now_ms()),
             history: self.has_rules.then(|| node.gaps.tracker.lock().shared(node.clock().now_ms())),
         };
         serve_alerting(&node.handlers, &self.alertmanager, Some((self.tenants.clone(), Raw(own.to_bytes()))));

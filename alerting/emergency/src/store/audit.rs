@@ -9,6 +9,7 @@ use pharos_model::labels::METRIC_NAME;
 use pharos_model::vector::Element;
 use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
 use pharos_rules::doubt::{Doubt, Doubts, Effect};
+use pharos_rules::gap::{effect_of_old_samples, failed_targets, target_of};
 use pharos_rules::store::{NewSample, Store, markers};
 
 use crate::catch_up;
@@ -120,6 +121,7 @@ impl Auditor {
         at: TimestampMs,
     ) -> Result<Doubts, String> {
         let survey = self.survey().await?;
+        let starvation_gaps = self.surveyor.starvation_gaps(&self.head.tenant, self.clock.now_ms());
         let mut doubts = Doubts::default();
         for planned in inputs {
             let window = planned.input.window(at);
@@ -146,9 +148,17 @@ impl Auditor {
                 }
             }
 
-            let all_series = stored.iter().map(|newest| &newest.labels).chain(first_times.keys());
-            for series in all_series.filter(|series| !starved.is_empty() && starved.contains(&key(series))) {
-                doubts.add(&planned.input, series.clone(), Doubt::new(Effect::HoldsAll, STARVED));
+            let failed = failed_targets(&starvation_gaps, &planned.input, at);
+            for series in stored.iter().map(|newest| &newest.labels).chain(first_times.keys()) {
+                if !starved.is_empty() && starved.contains(&key(series)) {
+                    doubts.add(&planned.input, series.clone(), Doubt::new(Effect::HoldsAll, STARVED));
+                } else if failed.contains_key(&target_of(series)) {
+                    doubts.add(
+                        &planned.input,
+                        series.clone(),
+                        Doubt::new(effect_of_old_samples(&planned.input), STARVED),
+                    );
+                }
             }
 
             let evidence = Evidence::new(&survey, recordings, first_times, &stored);

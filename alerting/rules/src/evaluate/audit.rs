@@ -1,14 +1,14 @@
 //! Finds the results of a rule that the [gaps](crate::gap) of its store may have influenced. Without a recent
 //! gap, it reads nothing.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use tracing::warn;
 
 use super::{EvaluationContext, EvaluationSlot};
 use crate::doubt::{Doubt, Doubts, Effect};
-use crate::gap::{CATCH_UP_MS, Cause, Gap, effect_of_old_samples, effect_of_thin_range, target_of};
+use crate::gap::{CATCH_UP_MS, Cause, Gap, effect_of_old_samples, effect_of_thin_range, failed_targets, target_of};
 use crate::group::AlertingRule;
 use crate::input_warning::{InputWarning, InputWarningKind};
 use crate::inputs::{self, Input};
@@ -145,20 +145,15 @@ impl EvaluationContext<'_> {
         at: TimestampMs,
         doubts: &mut Doubts,
     ) -> Result<bool, String> {
-        if gaps.iter().any(|gap| gap.has_used_up_hold(input, at)) {
-            return Ok(false);
-        }
-
-        let failed = || gaps.iter().filter_map(|gap| Some((gap, gap.failed_target(input, at)?)));
-        let Some((first, _)) = failed().min_by_key(|(gap, _)| gap.from_ms) else { return Ok(false) };
-        let targets: BTreeSet<_> = failed().map(|(_, target)| target).collect();
+        let targets = failed_targets(gaps, input, at);
+        let Some(first) = targets.values().min_by_key(|gap| gap.from_ms) else { return Ok(false) };
         let doubt = Doubt::new(effect_of_old_samples(input), format!("was not scraped: {}", first.describe()));
 
         // A failed scrape ends the series of its target, so that only a lookup before it finds them.
         for end_ms in [first.from_ms - 1, at] {
             let range = TimeRange::new(first.from_ms - CATCH_UP_MS, end_ms);
             for newest in self.store.newest(input.matchers.clone(), range).await? {
-                if targets.contains(&target_of(&newest.labels)) {
+                if targets.contains_key(&target_of(&newest.labels)) {
                     doubts.add(input, newest.labels, doubt.clone());
                 }
             }

@@ -6,22 +6,16 @@ use pharos_model::{Periods, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::outage::Outage;
-use super::{Cause, Gap, LASTING_MS, RELAPSE_MS, StarvedTarget};
+use super::{CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, KEPT_MS, LASTING_MS, RELAPSE_MS, Starvations, StarvedTarget};
 
-/// A gap is forgotten this long after its end. That leaves time for rules with a query offset.
-const KEPT_MS: i64 = 900_000;
 /// A longer pause between observations means that the process was suspended, and vouches for nothing.
 const PAUSE_MAX_MS: i64 = 20_000;
 /// What a node has reported within this time still holds.
 const ONGOING_MS: i64 = 6_000;
 /// A shorter distance between two periods shows only that nodes observe at different moments.
 const HOLE_MIN_MS: i64 = 3_000;
-/// The history of a peer whose clock differs by more is ignored, because it would hide an outage.
-const CLOCK_DIFFERENCE_MAX_MS: i64 = 10_000;
 /// Maximum number of periods. Beyond it, the shortest ones count as part of their outage.
 const PERIODS_MAX: usize = 64;
-/// Maximum number of gaps that are failed scrapes. Further targets count as down.
-const FAILED_SCRAPES_MAX: usize = 1_000;
 
 /// A period in a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,8 +40,9 @@ pub struct GapTracker {
     working_at: Option<TimestampMs>,
     /// Whether this node has ever seen that. Until then, it takes the word of its peers.
     has_worked: bool,
-    /// The failures that nodes have reported.
+    /// The failed writes that nodes have reported.
     failures: Vec<Gap>,
+    starvations: Starvations,
     /// The outages from this node's disk, and the time up to which it had stored samples when it started. They count only
     /// for the time before the first period.
     saved_outages: Vec<Gap>,
@@ -80,9 +75,7 @@ impl GapTracker {
     }
 
     pub fn record_starved(&mut self, targets: &[StarvedTarget], now: TimestampMs) {
-        for StarvedTarget { tenant, job, instance, since_ms } in targets.iter().cloned() {
-            self.record_failure(Cause::FailedScrapes { tenant, job, instance }, since_ms, now);
-        }
+        self.starvations.record(targets, now);
     }
 
     pub fn shared(&self, now: TimestampMs) -> SharedPeriods {
@@ -107,7 +100,8 @@ impl GapTracker {
         let failures = self.failures.iter().map(|gap| Gap { is_open: now - gap.to_ms <= ONGOING_MS, ..gap.clone() });
         let known_from = self.working.first().map_or(now, |period| period.start_ms);
         let saved = self.saved_outages.iter().filter(|gap| gap.to_ms <= known_from).cloned();
-        saved.chain(outages).chain(failures).filter(|gap| now - gap.to_ms <= KEPT_MS).collect()
+        let all = saved.chain(outages).chain(failures).chain(self.starvations.gaps(now));
+        all.filter(|gap| now - gap.to_ms <= KEPT_MS).collect()
     }
 
     /// Returns whether a lasting outage has not ended yet. A moment of contact does not end it.
@@ -155,7 +149,7 @@ impl GapTracker {
         if let Some(gap) = self.failures.iter_mut().find(|gap| continues(gap)) {
             gap.from_ms = gap.from_ms.min(from_ms);
             gap.to_ms = gap.to_ms.max(to_ms);
-        } else if self.failures.len() < FAILED_SCRAPES_MAX || !matches!(cause, Cause::FailedScrapes { .. }) {
+        } else {
             self.failures.push(Gap::closed(cause, from_ms, to_ms));
         }
     }

@@ -1,12 +1,13 @@
 //! Tells the rules of all nodes which targets seem to be down, because this node lacks the memory or the CPU to scrape them.
-//! The first failure is announced before it is stored, and the health reports then keep its gap open.
+//! The first failure is announced before it is stored, and the health reports say when the failures have ended.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use pharos_ingest::scrape::{ScrapeStatus, StarvationListener, Target};
+use pharos_emergency::starved;
+use pharos_ingest::scrape::{ScrapeStatus, Starvation, StarvationListener, Target};
 use pharos_model::{Feature, TimestampMs};
 use pharos_replica::peers::client;
 use pharos_rules::gap::StarvedTarget;
@@ -17,15 +18,15 @@ use crate::alerting::transport::AlertingRequest;
 /// Maximum size of the names in one message. Further targets count as down.
 const NAME_BYTES_MAX: usize = 32 << 10;
 /// What a target takes in a message besides its names.
-const TARGET_OVERHEAD_BYTES: usize = 64;
+const TARGET_OVERHEAD_BYTES: usize = 96;
 /// A peer that takes longer learns of the targets from the next health report.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the targets for a health report.
-pub(super) fn targets(scrapes: &ScrapeStatus) -> Vec<StarvedTarget> {
-    let pools = scrapes.pools();
-    let active = pools.values().flat_map(|pool| &pool.active);
-    fitting(active.filter_map(|status| Some(starved_target(&status.target, status.starved_since()?))))
+/// Returns the targets for a health report: those that starve, and then those whose gap a peer may still take to be open.
+pub(super) fn targets(scrapes: &ScrapeStatus, now: TimestampMs) -> Vec<StarvedTarget> {
+    let mut targets = starved::recent(scrapes, now);
+    targets.sort_by_key(|target| target.until_ms.is_some());
+    fitting(targets.into_iter())
 }
 
 /// Many targets starve at once, so those that begin during one announcement share the next.
@@ -80,22 +81,13 @@ impl StarvationAnnouncer {
 impl StarvationListener for StarvationAnnouncer {
     fn starved<'a>(&'a self, target: &'a Target, since_ms: TimestampMs) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let number = self.enqueue(starved_target(target, since_ms));
+            let number = self.enqueue(starved::describe(target, Starvation { since_ms, until_ms: None }));
             let _sending = self.sending.lock().await;
             if let Some(targets) = self.take(number) {
                 let targets = fitting(targets.into_iter());
                 self.announce(targets).await;
             }
         })
-    }
-}
-
-fn starved_target(target: &Target, since_ms: TimestampMs) -> StarvedTarget {
-    StarvedTarget {
-        tenant: target.tenant.to_string(),
-        job: target.labels.get_or_empty("job").to_owned(),
-        instance: target.labels.get_or_empty("instance").to_owned(),
-        since_ms,
     }
 }
 

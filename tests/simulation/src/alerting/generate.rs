@@ -66,6 +66,13 @@ pub(super) fn generate(seed: u64) -> Plan {
         let from = random.u64(began - 20..ended);
         plan.faults.push(Fault { kind: FaultKind::LateSender, from, until: random.u64(from + 10..ended + 30) });
     }
+    if random.u8(..6) == 0 {
+        // It may go on into an incident, in which the starved machine falls silent or is the survivor.
+        let machine = random.usize(..machines);
+        let from = random.u64(began - 30..ended);
+        let until = (from + random.u64(10..120)).min(ended + 30);
+        plan.faults.push(Fault { kind: FaultKind::Starved { machine }, from, until });
+    }
     plan
 }
 

@@ -61,6 +61,10 @@ pub(super) enum FaultKind {
     StoreOutage,
     /// The sender cannot reach the cluster, and catches up afterwards.
     LateSender,
+    /// The machine has no memory for its scrapes, but works otherwise.
+    Starved {
+        machine: usize,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,6 +12,8 @@ pub(super) enum Rule {
     TargetDown,
     /// The same with a long `for`.
     TargetStaysDown,
+    /// An average of `up`, which still reads a failed scrape after the next one.
+    TargetMostlyDown,
     /// A rate is above a threshold, so missing samples could resolve the alert.
     ManyErrors,
     /// A recorded rate is below a threshold, so missing samples could start the alert.
@@ -27,9 +29,10 @@ pub(super) enum Rule {
 }
 
 impl Rule {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::TargetDown,
         Self::TargetStaysDown,
+        Self::TargetMostlyDown,
         Self::ManyErrors,
         Self::LowTraffic,
         Self::SeriesAbsent,
@@ -61,7 +64,7 @@ impl Rule {
 
     pub(super) fn window_seconds(self, scrape_seconds: u64) -> u64 {
         match self {
-            Self::ManyErrors | Self::LowTraffic => (4 * scrape_seconds).max(60),
+            Self::TargetMostlyDown | Self::ManyErrors | Self::LowTraffic => (4 * scrape_seconds).max(60),
             Self::HostAbsent => 45,
             _ => 0,
         }
@@ -73,6 +76,7 @@ impl Rule {
         let selectors = (0..INSTANCES).map(|instance| format!(r#"{{job="{self:?}", instance="{instance}"}}"#));
         match self {
             Self::TargetDown | Self::TargetStaysDown => vec![format!(r#"up{{job="{self:?}"}} == 0"#)],
+            Self::TargetMostlyDown => vec![format!(r#"avg_over_time(up{{job="{self:?}"}}[{window}s]) < 0.5"#)],
             Self::ManyErrors => vec![format!("rate(errors_total[{window}s]) > 6")],
             Self::LowTraffic => vec!["instance:requests:rate < 6".to_owned()],
             Self::SeriesAbsent => selectors.map(|labels| format!("absent(feature{labels})")).collect(),

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::config::HEARTBEAT;
-use super::plan::{Plan, State};
+use super::plan::{FaultKind, Plan, State};
 use super::rule::Rule;
 use super::trace::{Alert, Heartbeat, Notification, Trace};
 use crate::host::BEGAN_MS;
@@ -49,6 +49,8 @@ impl SimulatedServers for Servers {
             let message: WebhookMessage = serde_json::from_slice(body).expect("a webhook gets JSON");
             message.alerts.iter().for_each(|alert| self.receive(alert, at));
             String::new()
+        } else if self.plan.has_fault(FaultKind::Starved { machine: self.machine }, at.as_secs()) {
+            return Err(io::ErrorKind::OutOfMemory.into());
         } else {
             self.exposition(url, at).ok_or(io::ErrorKind::ConnectionRefused)?
         };
@@ -71,7 +73,7 @@ impl Servers {
         let with_symptom = self.plan.time_with_symptom(rule, instance, at);
         let events = |time: Duration| time.as_secs_f64() * EVENTS_PER_SECOND;
         Some(match rule {
-            Rule::TargetDown | Rule::TargetStaysDown if has_symptom => return None,
+            Rule::TargetDown | Rule::TargetStaysDown | Rule::TargetMostlyDown if has_symptom => return None,
             Rule::ManyErrors => format!("errors_total {}\n", events(with_symptom)),
             Rule::LowTraffic => format!("requests_total {}\n", events(at - with_symptom)),
             Rule::SeriesAbsent if !has_symptom => "feature 1\n".to_owned(),

@@ -288,6 +288,7 @@ impl Alertmanager {
     /// Runs the main loop until [`Self::finish`] is called.
     pub async fn run(self) {
         let mut cleaned_at = self.0.clock.monotonic();
+        let mut saved_at = cleaned_at;
         while !self.0.ends.load(Ordering::Relaxed) {
             let ctx = self.context();
             if ctx.monotonic >= cleaned_at + self.0.gc_interval {
@@ -300,6 +301,10 @@ impl Alertmanager {
             };
             self.0.carry_out(commands);
             self.0.retry_failed_write();
+            if ctx.monotonic >= saved_at + saving::PEER_ENTRIES_INTERVAL {
+                saved_at = ctx.monotonic;
+                self.0.save_entries_of_peers();
+            }
             let _ = timeout(wait.min(WAKE_MAX), self.0.wake.notified()).await;
         }
     }

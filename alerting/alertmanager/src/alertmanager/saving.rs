@@ -21,6 +21,8 @@ const BACKOFF: Duration = Duration::from_secs(5);
 /// may be about to exit, and there would be no record of what it has sent or received.
 const RETRY_MAX: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the log entries of peers are written.
+pub(super) const PEER_ENTRIES_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum time that a request waits for a peer to save its alerts. Prometheus gives up after 10 s.
 const PEER_SAVE_MAX: Duration = Duration::from_secs(4);
 
@@ -84,6 +86,15 @@ impl Shared {
         let mut failure = self.write_failure.lock();
         if let Some(failure) = failure.as_mut().filter(|it| !it.is_retrying && it.retry_at <= self.clock.monotonic()) {
             failure.is_retrying = true;
+            let shared = self.clone();
+            self.tasks.spawn(async move { shared.save().await });
+        }
+    }
+
+    /// Starts writing the log entries that peers have sent, unless a write is in progress. A node that restarts while its
+    /// peers are down would otherwise repeat all of their notifications.
+    pub(super) fn save_entries_of_peers(self: &Arc<Self>) {
+        if self.dispatcher.lock().has_unsaved_entries() && self.journal.try_lock().is_ok() {
             let shared = self.clone();
             self.tasks.spawn(async move { shared.save().await });
         }

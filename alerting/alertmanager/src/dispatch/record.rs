@@ -50,6 +50,10 @@ impl Dispatcher {
         records
     }
 
+    pub fn has_unsaved_entries(&self) -> bool {
+        self.unsaved.log != self.log.newest()
+    }
+
     /// Returns the records for the complete current state, with which the journal can be rewritten.
     pub fn records(&self) -> Vec<Record> {
         self.alerts_after(0).chain(self.entries_after(0)).collect()

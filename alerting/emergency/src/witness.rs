@@ -32,6 +32,8 @@ pub struct ClusterView {
     pub affected: BTreeSet<PartitionId>,
     /// The unreachable replicas of those partitions.
     pub missing: BTreeSet<NodeId>,
+    /// Whether this node leads a partition. It is set only while others are affected.
+    pub leads: bool,
 }
 
 /// The evidence about one outage.
@@ -85,8 +87,12 @@ impl Witness {
         }
 
         // Of several nodes that are cut off from each other and lead nothing, the one with the lowest ID evaluates.
+        // A node that leads must not leave it to them, because its response rules their evaluations out.
         let evaluates = |node: NodeId| {
-            node < view.own && !has_majority && now >= self.responding[&node].since + FOLLOWER_ALIVE_AFTER
+            node < view.own
+                && !view.leads
+                && !has_majority
+                && now >= self.responding[&node].since + FOLLOWER_ALIVE_AFTER
         };
         let is_contradicted = new.iter().any(|&(node, standing)| standing != Standing::Follows || evaluates(node));
 
@@ -214,5 +220,17 @@ mod tests {
     fn of_isolated_nodes_the_one_with_the_lowest_id_evaluates() {
         let follows = |second: u64| Some(format!("follows {second}"));
         assert_eq!([1, 3].map(|other| confirmed(other, 0, follows)), [None, Some(30)]);
+    }
+
+    #[test]
+    fn a_node_that_leads_a_partition_does_not_leave_the_evaluation_to_an_isolated_one() {
+        let view =
+            ClusterView { own: NodeId(2), members: 4, missing: [NodeId(1)].into(), leads: true, ..Default::default() };
+        let mut witness = Witness::default();
+        for second in 0..=30 {
+            let responses = [(NodeId(1), KnockResponse(format!("follows {second}").into()))];
+            witness.observe(&view, responses.into(), 1, Duration::from_secs(second));
+        }
+        assert_eq!(witness.confirmed_for(Duration::from_secs(30)), Some(Duration::from_secs(30)));
     }
 }

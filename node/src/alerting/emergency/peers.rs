@@ -1,5 +1,6 @@
 //! Tells emergency evaluation which nodes are reachable, and carries its reports between them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -38,9 +39,11 @@ impl Peers for StorageNodes {
         let reachability = self.0.locator.reachability();
         let replicas = reachability.partitions_without_quorum().flat_map(|(_, replicas)| replicas.iter().copied());
         let missing = replicas.filter(|node| !reachability.reaches(*node)).collect();
-        let affected = reachability.partitions_without_quorum().map(|(partition, _)| partition).collect();
+        let affected: BTreeSet<_> = reachability.partitions_without_quorum().map(|(partition, _)| partition).collect();
         let members = reachability.topology.storage_members().count();
-        ClusterView { own: reachability.own, members, reachable_peers: reachability.peers, affected, missing }
+        // This is called twice a second, and only an outage needs it.
+        let leads = !affected.is_empty() && !self.0.cluster.led_partitions().is_empty();
+        ClusterView { own: reachability.own, members, reachable_peers: reachability.peers, affected, missing, leads }
     }
 
     fn request(&self, peer: NodeId, known_version: Option<u64>) -> BoxFuture<'_, Option<Report>> {

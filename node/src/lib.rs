@@ -147,7 +147,7 @@ pub struct Node {
     worker: Worker,
     /// The scrapes and rule evaluations in progress.
     deadlines: Deadlines,
-    gaps: alerting::health::Gaps,
+    gaps: Arc<alerting::health::Gaps>,
     input_differences: parking_lot::Mutex<inputs::Differences>,
     alert_budget: pharos_alerting::budget::AlertBudget,
     emergency: Arc<pharos_emergency::Exchange>,

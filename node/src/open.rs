@@ -182,7 +182,11 @@ impl Node {
         };
         let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
         let sources = SourceMonitor::new(local.clone(), limits.clone(), router.clone(), clock.clone(), &registry)?;
-        tasks.spawn("sources", Need::Optional, sources.clone(), SourceMonitor::run);
+        let gaps = Arc::new(Gaps::open(local.stores.files().clone(), &cluster_dir, local.stores.newest_ms()));
+        let reporter = (sources.clone(), gaps.clone(), clock.clone());
+        tasks.spawn("sources", Need::Optional, reporter, |(sources, gaps, clock)| {
+            sources.run(move || gaps.is_in_outage(clock.now_ms()))
+        });
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let merges_at_once = merges_at_once(cores, shares.limit as u64);
         let maintenance = Maintenance {
@@ -249,7 +253,7 @@ impl Node {
             is_restored,
             dropping: crate::dropping::Dropping::default(),
             deadlines: pharos_overload::Deadlines::default(),
-            gaps: Gaps::open(local.stores.files().clone(), &cluster_dir, local.stores.newest_ms()),
+            gaps,
             emergency: crate::alerting::emergency::open_exchange(local.clone(), clock.clone(), &handlers),
             input_differences: Mutex::default(),
             alert_budget: crate::alerting::budget::open(&shares, cluster.clone(), local.locator.clone()),

@@ -112,16 +112,17 @@ impl SourceMonitor {
         }
     }
 
-    /// Reports until the future is dropped.
-    pub async fn run(self) {
+    /// Reports until the future is dropped. A report gets through only in a moment of contact, so it takes `is_in_outage` to
+    /// show that a crash loop holds the senders up.
+    pub async fn run(self, is_in_outage: impl Fn() -> bool) {
         loop {
-            self.report_all().await;
+            self.report_all(is_in_outage()).await;
             self.metrics.show(&self.led(), self.clock.now_ms());
             self.next_round().await;
         }
     }
 
-    async fn report_all(&self) {
+    async fn report_all(&self, is_in_outage: bool) {
         let now_ms = self.clock.now_ms();
         let is_silent = |sources: &Sources| {
             now_ms.abs_diff(sources.observed_ms) >= sources.times().report_interval().as_millis() as u64 / 2
@@ -130,7 +131,8 @@ impl SourceMonitor {
         let unreported = self.tracker.unreported(|tenant| self.limits.source_settings(tenant).is_some());
         let tenants: BTreeSet<TenantId> = silent.chain(unreported).collect();
 
-        let is_stalled = self.local.locator.reachability().lacks_quorum()
+        let is_stalled = is_in_outage
+            || self.local.locator.reachability().lacks_quorum()
             || self.router.health().longest_failure(self.clock.monotonic()).is_some();
         stream::iter(tenants).for_each_concurrent(REPORTS_AT_ONCE_MAX, |tenant| self.report(tenant, is_stalled)).await;
     }

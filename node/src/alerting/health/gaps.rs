@@ -50,6 +50,10 @@ impl Gaps {
         Self { tracker, are_leaders_overdue: AtomicBool::new(false), saved: Mutex::new(saved), files, path }
     }
 
+    pub(crate) fn is_in_outage(&self, now: TimestampMs) -> bool {
+        self.tracker.lock().is_in_outage(now)
+    }
+
     /// Returns the work of writing the file, if the gaps have changed. A failed write waits for the next change.
     pub(super) fn save(&self, now: TimestampMs) -> Option<impl Future<Output = ()> + Send + use<>> {
         let gaps = self.tracker.lock().to_save(now);

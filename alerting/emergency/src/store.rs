@@ -12,6 +12,7 @@ use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::doubt::{Doubt, Doubts, Effect};
 use pharos_rules::emergency_alerts::EmergencyAlerts;
+use pharos_rules::gap::Gap;
 use pharos_rules::group::Rule;
 use pharos_rules::input_warning::{InputWarning, InputWarningKind};
 use pharos_rules::late_sources::LateSources;
@@ -120,6 +121,10 @@ impl Store for EmergencyStore {
 
     fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
         self.replicas.newest(matchers, range)
+    }
+
+    fn gaps(&self) -> Vec<Gap> {
+        self.auditor.other_gaps()
     }
 
     fn late_sources(&self, at: TimestampMs) -> BoxFuture<'_, Vec<LateSources>> {

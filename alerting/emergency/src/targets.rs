@@ -18,7 +18,7 @@ use crate::head::TenantHead;
 use crate::{catch_up, starved};
 
 /// The failure detector notices an outage within this time.
-const DETECTION_MS: i64 = 10_000;
+pub(crate) const DETECTION_MS: i64 = 10_000;
 /// How far back the last scrapes are looked for, in case the surviving replica had fallen behind.
 const REPLICA_LAG_MAX_MS: i64 = 3_600_000;
 /// How far back a node looks for the start of an outage that began before it did.

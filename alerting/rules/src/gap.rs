@@ -10,7 +10,8 @@ use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 pub use self::outage::Outage;
-pub use self::starvation::{Starvations, StarvedTarget, failed_targets};
+pub(crate) use self::starvation::failed_targets;
+pub use self::starvation::{Starvations, StarvedTarget};
 pub use self::tracker::{GapTracker, SharedPeriods};
 use crate::doubt::Effect;
 use crate::inputs::Input;
@@ -33,6 +34,8 @@ pub(crate) const ONSET_MS: i64 = 10_000;
 const KEPT_MS: i64 = 900_000;
 /// The history of a peer whose clock differs by more is ignored, because it would hide an outage.
 const CLOCK_DIFFERENCE_MAX_MS: i64 = 10_000;
+/// What a node has reported within this time still holds.
+const ONGOING_MS: i64 = 6_000;
 /// Nodes resume their scrapes within this time after a gap.
 const RESUMPTION_MS: i64 = 15_000;
 /// The longest usual distance between two samples of a series, with a margin.
@@ -72,6 +75,16 @@ pub enum Cause {
 impl Gap {
     pub fn closed(cause: Cause, from_ms: TimestampMs, to_ms: TimestampMs) -> Self {
         Self { cause, from_ms, to_ms, is_open: false, last_onset_ms: None }
+    }
+
+    /// Returns what is left of the gap without the loss of a quorum that began at `onset_ms`. An outage that has relapsed
+    /// keeps its earlier losses.
+    pub fn without_loss_since(self, onset_ms: TimestampMs) -> Option<Self> {
+        match self.cause {
+            Cause::FailedScrapes { .. } => Some(self),
+            _ if !self.is_lasting() || self.from_ms + LASTING_MS > onset_ms => None,
+            _ => Some(Self::closed(self.cause, self.from_ms, self.to_ms.min(onset_ms))),
+        }
     }
 
     /// Returns a clause that says what has happened.
@@ -193,7 +206,7 @@ impl Gap {
 }
 
 /// Returns the job and the instance of a series.
-pub fn target_of(series: &LabelSet) -> (&str, &str) {
+pub(crate) fn target_of(series: &LabelSet) -> (&str, &str) {
     (series.get_or_empty("job"), series.get_or_empty("instance"))
 }
 
@@ -208,7 +221,7 @@ pub(crate) fn effect_of_thin_range(input: &Input) -> Effect {
 }
 
 /// Returns the effect of a series that lacks its newest samples. A count that is too high even without them is proven.
-pub fn effect_of_old_samples(input: &Input) -> Effect {
+pub(crate) fn effect_of_old_samples(input: &Input) -> Effect {
     let is_lower_bound = input.accumulates && !input.fires_when_low && !input.is_ratio;
     if is_lower_bound { Effect::HoldsEnd } else { Effect::HoldsAll }
 }

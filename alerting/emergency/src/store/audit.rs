@@ -9,14 +9,14 @@ use pharos_model::labels::METRIC_NAME;
 use pharos_model::vector::Element;
 use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
 use pharos_rules::doubt::{Doubt, Doubts, Effect};
-use pharos_rules::gap::{effect_of_old_samples, failed_targets, target_of};
+use pharos_rules::gap::Gap as RecordedGap;
 use pharos_rules::store::{NewSample, Store, markers};
 
 use crate::catch_up;
 use crate::coverage::Gap;
 use crate::head::TenantHead;
 use crate::plan::{Plan, PlannedInput, RuleId};
-use crate::targets::{Scraper, Survey, Surveyor, TargetState, key};
+use crate::targets::{DETECTION_MS, Scraper, Survey, Surveyor, TargetState, key};
 
 /// For how long the rules of a tenant share one survey of its targets.
 const SURVEY_VALIDITY: Duration = Duration::from_secs(1);
@@ -112,6 +112,15 @@ impl Auditor {
         self.surveyor.starved(&self.head.tenant, self.clock.now_ms())
     }
 
+    /// Returns the gaps that [`Self::doubts`] does not account for, and that rules therefore treat as they do with a quorum:
+    /// those in the stored samples before this emergency, and the scrapes that it has failed itself.
+    pub(super) fn other_gaps(&self) -> Vec<RecordedGap> {
+        // The outage may be older, if it has relapsed or another node has evaluated it so far.
+        let onset = self.surveyor.started_at - DETECTION_MS;
+        let earlier = self.replicas.gaps().into_iter().filter_map(|gap| gap.without_loss_since(onset));
+        earlier.chain(self.surveyor.starvation_gaps(&self.head.tenant, self.clock.now_ms())).collect()
+    }
+
     /// Returns the results that are in doubt at `at`, and marks the series that have ended as stale in the temporary
     /// head. Fails if the whole rule has to wait.
     pub(super) async fn doubts(
@@ -121,7 +130,6 @@ impl Auditor {
         at: TimestampMs,
     ) -> Result<Doubts, String> {
         let survey = self.survey().await?;
-        let starvation_gaps = self.surveyor.starvation_gaps(&self.head.tenant, self.clock.now_ms());
         let mut doubts = Doubts::default();
         for planned in inputs {
             let window = planned.input.window(at);
@@ -148,17 +156,9 @@ impl Auditor {
                 }
             }
 
-            let failed = failed_targets(&starvation_gaps, &planned.input, at);
-            for series in stored.iter().map(|newest| &newest.labels).chain(first_times.keys()) {
-                if !starved.is_empty() && starved.contains(&key(series)) {
-                    doubts.add(&planned.input, series.clone(), Doubt::new(Effect::HoldsAll, STARVED));
-                } else if failed.contains_key(&target_of(series)) {
-                    doubts.add(
-                        &planned.input,
-                        series.clone(),
-                        Doubt::new(effect_of_old_samples(&planned.input), STARVED),
-                    );
-                }
+            let all_series = stored.iter().map(|newest| &newest.labels).chain(first_times.keys());
+            for series in all_series.filter(|series| !starved.is_empty() && starved.contains(&key(series))) {
+                doubts.add(&planned.input, series.clone(), Doubt::new(Effect::HoldsAll, STARVED));
             }
 
             let evidence = Evidence::new(&survey, recordings, first_times, &stored);

@@ -17,6 +17,14 @@ fn all_resolutions_wait_for_as_long_as_a_gap_lasted_up_to_a_bound() {
 }
 
 #[test]
+fn only_an_outage_that_has_relapsed_has_a_part_before_its_last_loss() {
+    let open = Gap { is_open: true, ..outage(100, 300) };
+    assert_eq!(open.clone().without_loss_since(105_000), None);
+    assert_eq!(open.without_loss_since(250_000), Some(outage(100, 250)));
+    assert_eq!(outage(100, 200).without_loss_since(250_000), Some(outage(100, 200)));
+}
+
+#[test]
 fn a_thin_range_holds_back_a_page_only_if_too_few_samples_can_cause_it() {
     use Effect::{HoldsAll, HoldsEnd};
     // Each case has the effect half a minute after the outage, and the last second with any effect.

@@ -20,5 +20,6 @@ pub fn describe(target: &Target, Starvation { since_ms, until_ms }: Starvation) 
         instance: target.labels.get_or_empty("instance").to_owned(),
         since_ms,
         until_ms,
+        heard_ms: None,
     }
 }

@@ -143,7 +143,7 @@ impl HealthMonitor {
             appends_failed_for_ms: failure.as_ref().map(|failure| failure.lasted.as_millis() as u64),
             stale_rules: self.tenants.stale_rules().into_iter().chain(self.rules.stale_rules()).collect(),
             time_zone: local_zone::description(),
-            starved_targets: starved::targets(&self.scrapes, node.clock().now_ms()),
+            starved_targets: starved::targets(node, &self.scrapes),
             history: self.has_rules.then(|| node.gaps.tracker.lock().shared(node.clock().now_ms())),
         };
         serve_alerting(&node.handlers, &self.alertmanager, Some((self.tenants.clone(), Raw(own.to_bytes()))));
@@ -157,7 +157,7 @@ impl HealthMonitor {
         self.record_gaps(&reports, previous);
 
         let failed_for = reports.iter().filter_map(|(_, it)| it.appends_failed_for_ms).max().map(Duration::from_millis);
-        let is_in_outage = node.gaps.tracker.lock().is_in_outage(node.clock().now_ms());
+        let is_in_outage = node.gaps.is_in_outage(node.clock().now_ms());
         let was_quorum_lost = !previous.missing_nodes.is_empty();
         let is_quorum_lost = previous.quorum_loss.is_outage();
         if !is_quorum_lost {
@@ -203,6 +203,9 @@ impl HealthMonitor {
         let monotonic = node.clock().monotonic();
         let now = node.clock().now_ms();
         previous.quorum_loss.observe(lacks_quorum, monotonic);
+        if reachability.topology.storage_members().any(|member| !reachability.reaches(member.spec.id)) {
+            node.gaps.tracker.lock().observe_missing_node(now);
+        }
         node.gaps.tracker.lock().observe(!lacks_quorum && has_leaders, now);
 
         let leaderless_since = previous.leaderless_since.unwrap_or(monotonic);

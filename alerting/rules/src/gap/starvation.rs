@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use pharos_model::TimestampMs;
 use serde::{Deserialize, Serialize};
 
-use super::{CATCH_UP_MS, CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, KEPT_MS};
+use super::{CATCH_UP_MS, CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, KEPT_MS, ONGOING_MS};
 use crate::inputs::Input;
 
 /// Maximum number of starvations. Further targets count as down.
@@ -22,6 +22,9 @@ pub struct StarvedTarget {
     /// When the node stored a scrape again that was not starved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<TimestampMs>,
+    /// When the sender last heard of it, if it only passes on what a node has reported that is now silent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heard_ms: Option<TimestampMs>,
 }
 
 #[derive(Debug, Default)]
@@ -42,10 +45,12 @@ impl Starvations {
         // Times in the future are from before the clock was set back.
         self.all.retain(|_, it| (-CLOCK_DIFFERENCE_MAX_MS..=KEPT_MS).contains(&(now - it.to_ms)));
 
-        for StarvedTarget { tenant, job, instance, since_ms, until_ms } in targets.iter().cloned() {
+        for StarvedTarget { tenant, job, instance, since_ms, until_ms, heard_ms } in targets.iter().cloned() {
             let key = ((tenant, job, instance), since_ms);
             if let Some(known) = self.all.get_mut(&key) {
-                known.update(until_ms.is_some(), now);
+                if heard_ms.is_none() {
+                    known.update(until_ms.is_some(), now);
+                }
                 continue;
             }
 
@@ -53,11 +58,35 @@ impl Starvations {
             let earlier = self.all.range_mut((key.0.clone(), TimestampMs::MIN)..key.clone());
             earlier.for_each(|(_, it)| it.has_ended = true);
 
-            let to_ms = until_ms.unwrap_or(now).min(now);
+            let to_ms = until_ms.or(heard_ms).unwrap_or(now).min(now);
             if self.all.len() < STARVATIONS_MAX && now - to_ms <= KEPT_MS {
                 self.all.insert(key, Starvation { to_ms, has_ended: until_ms.is_some() });
             }
         }
+    }
+
+    /// Returns the open starvations that their nodes no longer report. A peer that has restarted would not know them.
+    pub fn orphaned(&self, now: TimestampMs) -> Vec<StarvedTarget> {
+        let mut targets = Vec::new();
+        for ((target, since_ms), starvation) in &self.all {
+            if starvation.is_open(now) && now - starvation.to_ms > ONGOING_MS {
+                let (tenant, job, instance) = target.clone();
+                let heard_ms = Some(starvation.to_ms);
+                targets.push(StarvedTarget { tenant, job, instance, since_ms: *since_ms, until_ms: None, heard_ms });
+            }
+        }
+        targets
+    }
+
+    /// Takes the gaps that were open when this node stopped, which was after it had stored `newest_sample`.
+    pub(super) fn restored(saved: &[Gap], newest_sample: Option<TimestampMs>) -> Self {
+        let mut all = BTreeMap::new();
+        for gap in saved {
+            let Cause::FailedScrapes { tenant, job, instance } = gap.cause.clone() else { continue };
+            let to_ms = gap.from_ms.max(newest_sample.unwrap_or(gap.from_ms));
+            all.insert(((tenant, job, instance), gap.from_ms), Starvation { to_ms, has_ended: false });
+        }
+        Self { all }
     }
 
     pub fn gaps(&self, now: TimestampMs) -> impl Iterator<Item = Gap> {
@@ -87,7 +116,11 @@ impl Starvation {
 
 /// Returns the job and the instance of the targets whose failed scrapes an evaluation of `input` at `at` must not trust, each
 /// with its earliest such gap.
-pub fn failed_targets<'a>(gaps: &'a [Gap], input: &Input, at: TimestampMs) -> BTreeMap<(&'a str, &'a str), &'a Gap> {
+pub(crate) fn failed_targets<'a>(
+    gaps: &'a [Gap],
+    input: &Input,
+    at: TimestampMs,
+) -> BTreeMap<(&'a str, &'a str), &'a Gap> {
     let mut targets = BTreeMap::new();
     if gaps.iter().any(|gap| gap.has_used_up_hold(input, at)) {
         return targets;
@@ -114,8 +147,10 @@ mod tests {
         for &(second, since, until) in reports {
             let [tenant, job, instance] = ["t", "j", "i"].map(String::from);
             let until_ms = until.map(|until| until * 1000);
-            starvations
-                .record(&[StarvedTarget { tenant, job, instance, since_ms: since * 1000, until_ms }], second * 1000);
+            starvations.record(
+                &[StarvedTarget { tenant, job, instance, since_ms: since * 1000, until_ms, heard_ms: None }],
+                second * 1000,
+            );
         }
         starvations
     }
@@ -130,6 +165,17 @@ mod tests {
         let starvations = reported(&[(101, 100, None), (110, 100, None)]);
         assert_eq!(gaps(&starvations, 230), [(100, 110, true)]);
         assert_eq!(gaps(&starvations, 231), [(100, 110, false)]);
+    }
+
+    #[test]
+    fn peers_pass_on_the_starvation_of_a_silent_node_without_prolonging_it() {
+        let mut witness = reported(&[(110, 100, None)]);
+        assert!(witness.orphaned(112_000).is_empty());
+
+        let mut restarted = Starvations::default();
+        restarted.record(&witness.orphaned(150_000), 150_000);
+        witness.record(&restarted.orphaned(200_000), 200_000);
+        assert_eq!([gaps(&restarted, 200), gaps(&witness, 200)], [[(100, 110, true)]; 2]);
     }
 
     #[test]

@@ -6,12 +6,14 @@ use pharos_model::{Periods, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::outage::Outage;
-use super::{CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, KEPT_MS, LASTING_MS, RELAPSE_MS, Starvations, StarvedTarget};
+use super::{
+    CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, KEPT_MS, LASTING_MS, ONGOING_MS, RELAPSE_MS, Starvations, StarvedTarget,
+};
 
 /// A longer pause between observations means that the process was suspended, and vouches for nothing.
 const PAUSE_MAX_MS: i64 = 20_000;
-/// What a node has reported within this time still holds.
-const ONGOING_MS: i64 = 6_000;
+/// The same while another node is missing, when this one's pause may have cost the quorum. A check takes up to four seconds.
+const PAUSE_WITHOUT_SPARE_MAX_MS: i64 = 4_500;
 /// A shorter distance between two periods shows only that nodes observe at different moments.
 const HOLE_MIN_MS: i64 = 3_000;
 /// Maximum number of periods. Beyond it, the shortest ones count as part of their outage.
@@ -52,10 +54,12 @@ pub struct GapTracker {
 impl GapTracker {
     /// `saved` is what [`Self::to_save`] returned in an earlier process, and `newest_sample` the newest on the disk.
     pub fn restored(saved: Vec<Gap>, newest_sample: Option<TimestampMs>) -> Self {
-        let (outages, failures): (Vec<_>, Vec<_>) = saved.into_iter().partition(|gap| gap.cause == Cause::Outage);
+        let starvations = Starvations::restored(&saved, newest_sample);
+        let lasting = saved.into_iter().filter(Gap::is_lasting);
+        let (outages, failures): (Vec<_>, Vec<_>) = lasting.partition(|gap| gap.cause == Cause::Outage);
         let (open, saved_outages): (Vec<_>, Vec<_>) = outages.into_iter().partition(|gap| gap.is_open);
         let stored_until = open.iter().map(|gap| gap.from_ms).chain(newest_sample).min();
-        Self { failures, saved_outages, stored_until, ..Self::default() }
+        Self { failures, starvations, saved_outages, stored_until, ..Self::default() }
     }
 
     /// Records whether every partition has a quorum and a leader, as far as this node sees.
@@ -69,6 +73,11 @@ impl GapTracker {
         self.tidy(now);
     }
 
+    /// Records that some node is missing. It must precede the observation of that moment.
+    pub fn observe_missing_node(&mut self, now: TimestampMs) {
+        self.working_at.take_if(|at| now - *at > PAUSE_WITHOUT_SPARE_MAX_MS);
+    }
+
     /// Records that something has been failing since `from_ms`, and still does.
     pub fn record_failure(&mut self, cause: Cause, from_ms: TimestampMs, now: TimestampMs) {
         self.add_failure(cause, Period { from_ms: from_ms.min(now), to_ms: now });
@@ -76,6 +85,11 @@ impl GapTracker {
 
     pub fn record_starved(&mut self, targets: &[StarvedTarget], now: TimestampMs) {
         self.starvations.record(targets, now);
+    }
+
+    /// See [`Starvations::orphaned`].
+    pub fn orphaned_starvations(&self, now: TimestampMs) -> Vec<StarvedTarget> {
+        self.starvations.orphaned(now)
     }
 
     pub fn shared(&self, now: TimestampMs) -> SharedPeriods {
@@ -116,7 +130,8 @@ impl GapTracker {
             ..RELAPSE_MS => Gap { to_ms: gap.from_ms, is_open: true, last_onset_ms: None, ..gap },
             _ => gap,
         };
-        lasting.map(stable).collect()
+        let starving = self.starvations.gaps(now).filter(|gap| gap.is_open);
+        lasting.map(stable).chain(starving.map(|gap| Gap { to_ms: gap.from_ms, ..gap })).collect()
     }
 
     fn is_working(&self, now: TimestampMs) -> bool {

@@ -22,9 +22,11 @@ const TARGET_OVERHEAD_BYTES: usize = 96;
 /// A peer that takes longer learns of the targets from the next health report.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the targets for a health report: those that starve, and then those whose gap a peer may still take to be open.
-pub(super) fn targets(scrapes: &ScrapeStatus, now: TimestampMs) -> Vec<StarvedTarget> {
+/// Returns the targets for a health report: first those that starve, and then those that have recovered.
+pub(super) fn targets(node: &Node, scrapes: &ScrapeStatus) -> Vec<StarvedTarget> {
+    let now = node.clock().now_ms();
     let mut targets = starved::recent(scrapes, now);
+    targets.extend(node.gaps.tracker.lock().orphaned_starvations(now));
     targets.sort_by_key(|target| target.until_ms.is_some());
     fitting(targets.into_iter())
 }

@@ -107,6 +107,20 @@ fn a_suspended_process_has_a_gap_before_it_notices() {
 }
 
 #[test]
+fn short_pauses_are_an_outage_only_while_another_node_is_missing() {
+    for (is_node_missing, expected) in [(false, vec![]), (true, vec![(99, 190)])] {
+        let mut tracker = GapTracker::default();
+        for second in (0..200).filter(|second| *second < 100 || second % 20 >= 10) {
+            if is_node_missing {
+                tracker.observe_missing_node(second * 1000);
+            }
+            tracker.observe(true, second * 1000);
+        }
+        assert_eq!(lasting(&tracker, 199), expected);
+    }
+}
+
+#[test]
 fn gaps_survive_a_restart_of_all_nodes() {
     let works = |second| !(101..200).contains(&second);
     for (stopped_at, expected) in [(150, (100, 305)), (300, (100, 200))] {
@@ -114,6 +128,18 @@ fn gaps_survive_a_restart_of_all_nodes() {
         let tracker = observed(GapTracker::restored(saved, Some(stopped_at * 1000)), 305..310, |_| true);
         assert_eq!(lasting(&tracker, 309), [expected]);
     }
+}
+
+#[test]
+fn an_open_starvation_survives_a_restart_of_all_nodes() {
+    let [tenant, job, instance] = ["t", "j", "i"].map(String::from);
+    let target = StarvedTarget { tenant, job, instance, since_ms: 100_000, until_ms: None, heard_ms: None };
+    let mut tracker = GapTracker::default();
+    tracker.record_starved(&[target], 200_000);
+
+    let restarted = GapTracker::restored(tracker.to_save(200_000), Some(200_000));
+    assert_eq!(restarted.gaps(210_000, false), tracker.gaps(210_000, false));
+    assert!(restarted.gaps(210_000, false)[0].is_open);
 }
 
 #[test]

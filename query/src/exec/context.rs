@@ -345,7 +345,7 @@ impl QueryContext {
         }
     }
 
-    /// Like [`Self::count_read_at`], for the part of those samples that was [reused](super::reuse).
+    /// Like [`Self::count_read_at`], for the part of those samples that was not read anew.
     pub fn count_reused_at(&self, grid: &Grid, reused: impl Iterator<Item = (usize, u64)>) {
         let Some((own, _)) = &self.per_step else { return };
         self.reused.add_at(reused.map(|(step, samples)| (if grid == own { step } else { own.n - 1 }, samples)));

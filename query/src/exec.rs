@@ -64,7 +64,7 @@ pub use order::sort_by;
 pub(crate) use probe::Probe;
 pub(crate) use read_id::ReadId;
 pub use report::QueryReport;
-pub use reuse::{ReuseCounter, ReusedSamples};
+pub use reuse::ReuseCounter;
 pub use scan::request_of;
 pub(crate) use select::{check_units, leaf_request};
 pub use shared_scans::SharedScans;

@@ -46,5 +46,5 @@ pub use engine::{Engine, EngineOptions, QueryOptions, QueryRange, QueryRuntimes}
 pub use error::QueryError;
 pub use exec::SharedScans;
 pub use resolution::Resolution;
-pub use value::{HistogramSample, Point, QueryOutcome, QueryStats, Series, Value, VectorElement};
+pub use value::{HistogramSample, Point, QueryOutcome, QueryStats, ReusedSamples, Series, Value, VectorElement};
 pub use warning::{Warning, WarningKind};

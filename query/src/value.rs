@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use pharos_model::{FloatHistogram, LabelSet, Sample, TimestampMs};
 
-use crate::exec::ReusedSamples;
 use crate::memory::ResultMemory;
 pub use crate::point::Point;
 use crate::warning::Warning;
@@ -57,6 +56,14 @@ pub struct QueryOutcome {
     pub stats: QueryStats,
     /// The memory reservation for `value`. Hold it for as long as the value.
     pub memory: ResultMemory,
+}
+
+/// The samples that an earlier window has already had, and the results of subqueries.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReusedSamples {
+    pub total: u64,
+    /// Empty unless per-step statistics were requested. The steps after the last entry have none.
+    pub per_step: Vec<u64>,
 }
 
 /// The statistics for the API's `stats` parameter.

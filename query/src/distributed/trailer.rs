@@ -6,10 +6,11 @@ use pharos_storage::select::ReadError;
 
 use crate::error::QueryError;
 use crate::exec::context::PHASES;
-use crate::exec::{MatchRecord, OperatorStats, OperatorTotals, QueryReport, ReusedSamples};
+use crate::exec::{MatchRecord, OperatorStats, OperatorTotals, QueryReport};
 use crate::fetch_limits::{FetchLimitError, Fetched};
 use crate::placement::{WorkerId, WorkerUnits};
 use crate::plan::PlanEstimate;
+use crate::value::ReusedSamples;
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 
 /// The outcome of a stream of rows. A stream that ends without a trailer was truncated.

@@ -5,12 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReusedSamples {
-    pub total: u64,
-    /// Empty unless per-step statistics were requested. The steps after the last entry have none.
-    pub per_step: Vec<u64>,
-}
+use crate::value::ReusedSamples;
 
 #[derive(Debug, Default)]
 pub struct ReuseCounter {

@@ -48,7 +48,7 @@ impl Oracle<'_> {
         }
         for rule in &self.plan.rules {
             for instance in 0..INSTANCES {
-                let alert = Alert { name: rule.name(), subject: instance.to_string() };
+                let alert = rule.alert(instance);
                 findings.extend(self.missed_page(*rule, &alert));
                 findings.extend(self.missed_resolution(*rule, &alert));
             }
@@ -79,7 +79,7 @@ impl Oracle<'_> {
             let has_witness = !self.plan.has_fault(FaultKind::StoreOutage, second);
             let must_run = rule.runs_in_emergency() && has_witness && faulty <= 2;
             let is_reported = self.cluster.outage_alerts(second).next().is_some();
-            faulty == self.plan.machines || self.lacks_input(rule, second) || (is_reported && !must_run)
+            faulty == self.plan.machines || self.lacks_input(rule, alert, second) || (is_reported && !must_run)
         };
         let second = self.first_lag(rule, alert, true, is_excused)?;
         Some(Finding { second, text: format!("missed page: {alert}") })
@@ -87,7 +87,7 @@ impl Oracle<'_> {
 
     /// What the reference has resolved is resolved soon, unless an outage holds it back.
     fn missed_resolution(&self, rule: Rule, alert: &Alert) -> Option<Finding> {
-        let is_excused = |second: u64| self.is_outage(second) || self.lacks_input(rule, second);
+        let is_excused = |second: u64| self.is_outage(second) || self.lacks_input(rule, alert, second);
         let second = self.first_lag(rule, alert, false, is_excused)?;
         Some(Finding { second, text: format!("missed resolution: {alert}") })
     }
@@ -183,12 +183,12 @@ impl Oracle<'_> {
         (0..self.plan.machines).filter(is_running).count() < 2
     }
 
-    /// Returns whether the sender of a rule's series is cut off, or a machine that may scrape them has no memory for that.
-    fn lacks_input(&self, rule: Rule, second: u64) -> bool {
+    /// Returns whether the sender of an alert's series is cut off, or a node has had no memory to scrape its target.
+    fn lacks_input(&self, rule: Rule, alert: &Alert, second: u64) -> bool {
         if rule.is_pushed() {
             return self.plan.has_fault(FaultKind::LateSender, second);
         }
-        (0..self.plan.machines).any(|machine| self.plan.has_fault(FaultKind::Starved { machine }, second))
+        self.cluster.starved.contains(&(second, alert.clone()))
     }
 }
 

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::trace::Alert;
+
 /// The number of targets or hosts that each rule watches.
 pub(super) const INSTANCES: usize = 2;
 pub(super) const EVALUATION_SECONDS: u64 = 15;
@@ -43,6 +45,10 @@ impl Rule {
 
     pub(super) fn name(self) -> String {
         format!("{self:?}")
+    }
+
+    pub(super) fn alert(self, instance: usize) -> Alert {
+        Alert { name: self.name(), subject: instance.to_string() }
     }
 
     pub(super) fn is_pushed(self) -> bool {

@@ -50,6 +50,8 @@ impl SimulatedServers for Servers {
             message.alerts.iter().for_each(|alert| self.receive(alert, at));
             String::new()
         } else if self.plan.has_fault(FaultKind::Starved { machine: self.machine }, at.as_secs()) {
+            let watching = target_of(url).map(|(rule, instance)| rule.alert(instance));
+            self.trace.lock().starved.extend(watching.map(|alert| (at.as_secs(), alert)));
             return Err(io::ErrorKind::OutOfMemory.into());
         } else {
             self.exposition(url, at).ok_or(io::ErrorKind::ConnectionRefused)?
@@ -58,13 +60,19 @@ impl SimulatedServers for Servers {
     }
 }
 
+/// Returns the job and the instance of a target.
+fn target_of(url: &str) -> Option<(Rule, usize)> {
+    let mut path = url.rsplit('/');
+    let instance = path.next()?.parse().ok()?;
+    let job = path.next()?;
+    let rule = Rule::ALL.into_iter().find(|rule| rule.name() == job)?;
+    Some((rule, instance))
+}
+
 impl Servers {
     /// Returns `None` if the target cannot be reached.
     fn exposition(&self, url: &str, at: Duration) -> Option<String> {
-        let mut path = url.rsplit('/');
-        let instance: usize = path.next()?.parse().ok()?;
-        let job = path.next()?;
-        let rule = Rule::ALL.into_iter().find(|rule| rule.name() == job)?;
+        let (rule, instance) = target_of(url)?;
         if self.plan.state(self.machine, at) == State::CutOff {
             return None;
         }

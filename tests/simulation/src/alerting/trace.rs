@@ -1,5 +1,6 @@
 //! What a cluster has shown to the outside during a run. Times are seconds since the start.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -8,6 +9,8 @@ pub(super) struct Trace {
     pub heartbeats: Vec<Heartbeat>,
     /// When the sender's requests were acknowledged.
     pub stored: Vec<u64>,
+    /// When a node had no memory for a scrape, and the alert that watches that target.
+    pub starved: BTreeSet<(u64, Alert)>,
 }
 
 #[derive(Clone, Debug, Hash)]

@@ -19,6 +19,7 @@ fn trace(events: &[(u64, &str, bool)]) -> Trace {
         notifications: events.iter().map(notification).collect(),
         heartbeats: working.iter().map(|&second| Heartbeat { second, evaluated: second }).collect(),
         stored: working,
+        starved: BTreeSet::new(),
     }
 }
 
@@ -67,6 +68,18 @@ fn a_built_in_alert_excuses_only_the_rules_that_cannot_run() {
     assert_eq!(findings(&reference, &late), ["missed page: TargetDown{0}"]);
     let unreported = trace(&[(290, "TargetDown", true), (440, "DiskFull", true)]);
     assert_eq!(findings(&reference, &unreported), ["missed page: DiskFull{0}"]);
+}
+
+#[test]
+fn a_starved_scrape_delays_only_the_page_of_its_own_target_and_only_for_a_while() {
+    let paged = |second, starved_instance| {
+        let mut cluster = trace(&[(second, "TargetDown", true)]);
+        cluster.starved.insert((500, Rule::TargetDown.alert(starved_instance)));
+        findings(&[(500, "TargetDown", true)], &cluster)
+    };
+    assert!(paged(640, 0).is_empty());
+    assert_eq!(paged(640, 1), ["missed page: TargetDown{0}"]);
+    assert_eq!(paged(680, 0), ["missed page: TargetDown{0}"]);
 }
 
 #[test]

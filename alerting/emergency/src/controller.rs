@@ -48,13 +48,13 @@ pub fn run(context: Arc<Context>) -> BoxFuture<'static, ()> {
 async fn watch_leaders(context: &Context) {
     let exchange = &context.exchange;
     loop {
-        let affected = exchange.view().affected;
+        let view = exchange.view();
         let lacking = match exchange.led_for_ms() {
             // An outage is recorded at once, without waiting for requests to fail.
-            Some(_) => affected.clone(),
+            Some(_) => view.affected.clone(),
             None => context.host.partitions_without_leader().await,
         };
-        exchange.observe_leaders(lacking, affected);
+        exchange.observe_leaders(lacking, view);
         pharos_tick::tick(CHECK_INTERVAL).await;
     }
 }

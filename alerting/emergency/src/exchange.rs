@@ -165,12 +165,14 @@ impl Exchange {
         view
     }
 
-    /// Records the partitions that have no leader, of which those in `affected` belong to the current outage.
-    pub(crate) fn observe_leaders(&self, lacking: BTreeSet<PartitionId>, mut affected: BTreeSet<PartitionId>) {
+    /// Records the partitions that have no leader, of which those that `view` has as affected belong to the current outage.
+    pub(crate) fn observe_leaders(&self, lacking: BTreeSet<PartitionId>, view: ClusterView) {
+        let is_node_missing = view.reachable_peers.len() + 1 < view.members;
+        let mut affected = view.affected;
         if !self.has_evaluation() || self.has_peer_with_leaders() {
             affected.clear();
         }
-        self.state.lock().leaders.observe(lacking, &affected, self.clock.now_ms());
+        self.state.lock().leaders.observe(lacking, &affected, is_node_missing, self.clock.now_ms());
     }
 
     /// Returns whether a peer reaches all leaders. An outage is then a fault in the links of this node.

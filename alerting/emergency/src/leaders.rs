@@ -7,6 +7,8 @@ use pharos_model::{PartitionId, TimestampMs};
 
 /// A longer pause between observations means that the process was suspended, and may have missed an outage.
 const PAUSE_MAX_MS: i64 = 15_000;
+/// The same while another node is missing, when the pause itself may have cost the quorum. An observation takes up to 2.5 s.
+const PAUSE_WITHOUT_SPARE_MAX_MS: i64 = 4_500;
 
 #[derive(Debug, Default)]
 pub(crate) struct Leaders {
@@ -14,6 +16,8 @@ pub(crate) struct Leaders {
     pub lacking: BTreeSet<PartitionId>,
     /// Those of them that lost their quorum in the outage that is being evaluated.
     pub awaited: BTreeSet<PartitionId>,
+    /// Whether some node could not be reached at the last observation.
+    is_node_missing: bool,
     changed_at: TimestampMs,
     observed_at: Option<TimestampMs>,
 }
@@ -24,6 +28,7 @@ impl Leaders {
         &mut self,
         lacking: BTreeSet<PartitionId>,
         evaluated: &BTreeSet<PartitionId>,
+        is_node_missing: bool,
         now: TimestampMs,
     ) {
         if lacking != self.lacking || self.unchanged_for_ms(now).is_none() {
@@ -31,6 +36,7 @@ impl Leaders {
         }
         self.awaited = &lacking & evaluated;
         self.lacking = lacking;
+        self.is_node_missing = is_node_missing;
         self.observed_at = Some(now);
     }
 
@@ -40,7 +46,8 @@ impl Leaders {
     }
 
     fn unchanged_for_ms(&self, now: TimestampMs) -> Option<i64> {
-        self.observed_at.filter(|at| (now - at).abs() <= PAUSE_MAX_MS).map(|at| at - self.changed_at)
+        let pause_max_ms = if self.is_node_missing { PAUSE_WITHOUT_SPARE_MAX_MS } else { PAUSE_MAX_MS };
+        self.observed_at.filter(|at| (now - at).abs() <= pause_max_ms).map(|at| at - self.changed_at)
     }
 }
 
@@ -51,9 +58,18 @@ mod tests {
     #[test]
     fn only_the_partitions_of_an_evaluation_are_awaited() {
         let mut leaders = Leaders::default();
-        leaders.observe([0, 1].map(PartitionId).into(), &[1, 2].map(PartitionId).into(), 0);
+        leaders.observe([0, 1].map(PartitionId).into(), &[1, 2].map(PartitionId).into(), true, 0);
         assert_eq!(leaders.awaited, BTreeSet::from([PartitionId(1)]));
         assert_eq!(leaders.led_for_ms(0), None);
+    }
+
+    #[test]
+    fn a_short_pause_may_have_been_an_outage_only_while_another_node_is_missing() {
+        for (is_node_missing, expected) in [(false, Some(0)), (true, None)] {
+            let mut leaders = Leaders::default();
+            leaders.observe(BTreeSet::new(), &BTreeSet::new(), is_node_missing, 0);
+            assert_eq!(leaders.led_for_ms(10_000), expected);
+        }
     }
 
     #[test]
@@ -61,7 +77,7 @@ mod tests {
         let mut leaders = Leaders::default();
         for (now, before, after) in [(0, None, 0), (1000, Some(0), 1000), (60_000, None, 0)] {
             assert_eq!(leaders.led_for_ms(now), before);
-            leaders.observe(BTreeSet::new(), &BTreeSet::new(), now);
+            leaders.observe(BTreeSet::new(), &BTreeSet::new(), false, now);
             assert_eq!(leaders.led_for_ms(now), Some(after));
         }
     }

@@ -5,6 +5,7 @@ import time
 
 import pytest
 from alerts import ENVIRONMENT, Receiver, alert, from_now, get, post, post_body, serving, start, webhook
+from servers import eventually
 
 MOVED_RULE = {"alert": "Moved", "expr": "vector(1)", "for": "3s"}
 
@@ -106,6 +107,21 @@ def test_an_alert_that_was_always_inhibited_is_listed_in_the_resolved_notificati
     post(server, alert("Source", endsAt=end), alert("Target", endsAt=end))
     receiver.wait_until_notified("Source", "resolved")
     assert receiver.notified("Target", "firing") == []
+    assert sorted(it["labels"]["alertname"] for it in receiver.requests[-1].json()["alerts"]) == ["Source", "Target"]
+
+
+def test_a_resolved_notification_still_lists_the_inhibited_alert_when_it_is_repeated(pharos, group, receiver):
+    """The next flush forgot that alert, although the notification had not succeeded."""
+    rule = {"source_matchers": ["alertname=Source"], "target_matchers": ["alertname=Target"]}
+    server = start(group, pharos, webhook(receiver, inhibit_rules=[rule])).ready()
+    post(server, alert("Source"), alert("Target"))
+    receiver.wait_until_notified("Source", "firing")
+
+    receiver.respond = lambda _: (503, {}, b"unavailable")
+    end = from_now(0)
+    post(server, alert("Source", endsAt=end), alert("Target", endsAt=end))
+    receiver.wait_until_notified("Source", "resolved")
+    eventually("two more flushes have passed", lambda: receiver.requests[-1].at > receiver.requests[1].at + 2, 60)
     assert sorted(it["labels"]["alertname"] for it in receiver.requests[-1].json()["alerts"]) == ["Source", "Target"]
 
 

@@ -30,9 +30,6 @@ pub(super) struct AggregationGroup {
     pub alerts: BTreeSet<LabelSet>,
     /// The alerts that have been muted at every flush so far, of which no receiver knows.
     pub(super) always_muted: BTreeSet<LabelSet>,
-    /// Those of them that were resolved and no longer muted at the last flush. As in the Alertmanager, a notification
-    /// of that flush lists them as resolved. They cause none, because the log could not prevent a duplicate.
-    pub(super) resolved_unmuted: Vec<Arc<Alert>>,
     /// The flush schedule, or `None` while the group is empty.
     pub schedule: Option<Schedule>,
     pub pipelines: Vec<LogKey>,
@@ -147,7 +144,6 @@ impl Dispatcher {
             group_ids: Arc::default(),
             alerts: BTreeSet::new(),
             always_muted: BTreeSet::new(),
-            resolved_unmuted: Vec::new(),
             schedule: None,
             pipelines: Vec::new(),
         })
@@ -255,7 +251,7 @@ impl Dispatcher {
         }
     }
 
-    /// Updates the group's `always_muted` and `resolved_unmuted` at a flush.
+    /// Updates the group's `always_muted` and the `resolved_unmuted` of its pipelines at a flush.
     fn track_muted(&mut self, id: &GroupId, as_of: AsOf) {
         let Some(group) = self.groups.get(id) else { return };
         let entries: Vec<_> = group.pipelines.iter().filter_map(|key| self.log.get(key)).collect();
@@ -269,16 +265,26 @@ impl Dispatcher {
                 _ => {}
             }
         }
+
         let group = self.groups.get_mut(id).expect("it was just there");
-        (group.always_muted, group.resolved_unmuted) = (always_muted, resolved_unmuted);
+        group.always_muted = always_muted;
+        for key in &group.pipelines {
+            let Some(pipeline) = self.pipelines.get_mut(key) else { continue };
+            // A slow or failing notification outlasts its flush.
+            let is_pending = !pipeline.lease.is_idle();
+            let is_resolved = |labels: &LabelSet| self.alerts.get(labels, as_of).is_some_and(|it| !it.fires(as_of));
+            pipeline.resolved_unmuted.retain(|alert| is_pending && is_resolved(&alert.labels));
+            pipeline.resolved_unmuted.extend(resolved_unmuted.iter().cloned());
+        }
     }
 
     /// Returns the resolved alerts that were muted for as long as they fired, and are not muted any more. An attempt
     /// sends the current state, so this includes those that were resolved after the last flush.
-    pub(super) fn resolved_unmuted(&self, group: &AggregationGroup, as_of: AsOf) -> Vec<Arc<Alert>> {
+    pub(super) fn resolved_unmuted(&self, pipeline: &Pipeline, as_of: AsOf) -> Vec<Arc<Alert>> {
+        let group = &self.groups[&pipeline.group];
         let muted_at_flush = group.always_muted.iter().filter_map(|labels| self.alerts.get(labels, as_of));
         let resolved_since = muted_at_flush.filter(|alert| !alert.fires(as_of) && !self.mutes(&alert.labels, as_of));
-        group.resolved_unmuted.iter().chain(resolved_since).cloned().collect()
+        pipeline.resolved_unmuted.iter().chain(resolved_since).cloned().collect()
     }
 
     /// Removes alerts that are resolved or no longer routed to the group, once no receiver believes them to be firing.

@@ -21,6 +21,9 @@ pub(super) struct Pipeline {
     pub group: GroupId,
     pub integration_ref: IntegrationRef,
     pub lease: Lease,
+    /// The alerts that were always muted, and that a flush has found resolved and no longer muted. As in the Alertmanager,
+    /// the notification of that flush lists them as resolved. They cause none, because the log could not prevent a duplicate.
+    pub resolved_unmuted: Vec<Arc<Alert>>,
     /// The time under which this pipeline is registered in the dispatcher's timers.
     wake_at: Option<Duration>,
     /// The attempt that this node is making or is about to make.
@@ -32,6 +35,8 @@ struct Sending {
     claim: Claim,
     /// The notification being sent, and the log entry from before the attempt.
     begun: Option<(Notification, Option<Arc<Entry>>)>,
+    /// The part of the pipeline's `resolved_unmuted` that the attempt lists.
+    resolved_unmuted: Vec<Arc<Alert>>,
 }
 
 /// A notification that is to be sent now.
@@ -46,7 +51,8 @@ pub struct Attempt {
 
 impl Pipeline {
     pub(super) fn new(group: GroupId, integration_ref: IntegrationRef, key: LogKey, me: NodeId) -> Self {
-        Self { group, integration_ref, lease: Lease::new(key, me), wake_at: None, sending: None }
+        let lease = Lease::new(key, me);
+        Self { group, integration_ref, lease, resolved_unmuted: Vec::new(), wake_at: None, sending: None }
     }
 
     pub(super) fn is_sending(&self) -> bool {
@@ -69,7 +75,7 @@ impl Dispatcher {
                     Command::Send { to, message: PeerMessage::Lease { key: key.clone(), message, entry, schedule } }
                 }
                 lease::Command::Attempt(claim) => {
-                    pipeline.sending = Some(Sending { claim, begun: None });
+                    pipeline.sending = Some(Sending { claim, begun: None, resolved_unmuted: Vec::new() });
                     Command::Attempt(key.clone())
                 }
                 lease::Command::Save => Command::Save(key.clone()),
@@ -116,7 +122,8 @@ impl Dispatcher {
                 let pipeline = self.pipelines.get_mut(key).expect("it is there");
                 let receiver = pipeline.group.receiver.clone();
                 let integration_ref = pipeline.integration_ref;
-                pipeline.sending = Some(Sending { claim, begun: Some((*notification, last)) });
+                let resolved_unmuted = std::mem::take(&mut pipeline.resolved_unmuted);
+                pipeline.sending = Some(Sending { claim, begun: Some((*notification, last)), resolved_unmuted });
                 return (commands, Some(Attempt { receiver, integration_ref, number: claim.attempt, message }));
             }
         }
@@ -127,8 +134,14 @@ impl Dispatcher {
     /// Records the result of an attempt. `jitter` is a random number from 0 to 1.
     pub fn attempted(&mut self, key: &LogKey, send_result: SendResult, jitter: f64, ctx: &Context) -> Vec<Command> {
         let mut commands = Vec::new();
-        let sending = self.pipelines.get_mut(key).and_then(|pipeline| pipeline.sending.take());
-        let Some(Sending { claim, begun: Some((notification, last)) }) = sending else { return commands };
+        let Some(pipeline) = self.pipelines.get_mut(key) else { return commands };
+        let Some(Sending { claim, begun: Some((notification, last)), resolved_unmuted }) = pipeline.sending.take()
+        else {
+            return commands;
+        };
+        if !matches!(send_result, SendResult::Accepted { .. }) {
+            pipeline.resolved_unmuted.extend(resolved_unmuted);
+        }
 
         let retry =
             |retry_after| Outcome::Later(backoff::wait(claim.attempt, retry_after, self.rest(key, ctx), jitter));
@@ -204,7 +217,7 @@ impl Dispatcher {
         let group = &self.groups[&pipeline.group];
         let is_absent = |alert: &&Arc<Alert>| !notification.begun.notified.contains_key(&alert.labels);
         let sends_resolved = pipeline.integration_ref.integration.send_resolved;
-        let resolved_unmuted = self.resolved_unmuted(group, ctx.as_of());
+        let resolved_unmuted = self.resolved_unmuted(pipeline, ctx.as_of());
         let never_sent = resolved_unmuted.iter().filter(|alert| sends_resolved && is_absent(alert));
 
         Message {

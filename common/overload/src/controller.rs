@@ -17,22 +17,24 @@ pub const STEP: Duration = Duration::from_millis(500);
 pub const LATE: f64 = 0.5;
 /// The lateness from which pushes are held back too.
 const NEARLY_OVERDUE: f64 = 0.8;
-const OVERDUE: f64 = 1.0;
+/// Work that is this late has had a whole interval without pushes. Below that, it may be catching up.
+const HOPELESS: f64 = NEARLY_OVERDUE + 1.0;
 
 /// The permits of queries at the first levels. They keep the last value while the further levels hold back pushes.
 const QUERY_PERMITS: [f64; 6] = [4.0, 1.0, 0.5, 0.25, 0.125, 0.0625];
-const PUSH_PERMITS: [f64; 5] = [32.0, 8.0, 2.0, 1.0, 0.25];
+const PUSH_PERMITS: [f64; 5] = [32.0, 8.0, 1.0, 0.25, 0.0625];
+const LEVEL_MAX: usize = QUERY_PERMITS.len() + PUSH_PERMITS.len();
 /// From this level on, running queries are canceled, because fewer new ones have not been enough.
 const CANCELING_LEVEL_MIN: usize = 4;
 /// The level rises by one in each step, and falls by one after this many steps that do not need it.
 const CALM_STEPS: u32 = 10;
 
 /// A late call makes up for at most this many steps, which is enough to reach the highest level.
-const STEPS_AT_ONCE_MAX: usize = QUERY_PERMITS.len() + PUSH_PERMITS.len();
+const STEPS_AT_ONCE_MAX: u32 = LEVEL_MAX as u32;
 
-/// If work has been overdue in this many steps although pushes were held back, they are not its problem. A rule group
+/// If work has been [`HOPELESS`] in this many steps at the highest level, pushes are not its problem. A rule group
 /// that can never be on time must not cost the senders their samples, nor the peers their queries.
-const FUTILE_STEPS_MAX: u32 = 60;
+const FUTILE_STEPS_MAX: u32 = 20;
 /// Both are then spared for this many steps. Futile steps are also forgotten after this many without another.
 const SPARED_STEPS: u32 = 1_200;
 
@@ -72,22 +74,19 @@ impl Controller {
     /// and so do the scrapes and evaluations that have yet to begin. Its delay therefore counts as lateness.
     pub fn advance(&mut self, observed: Observation, elapsed: Duration) -> Decision {
         let own_lateness = lateness(elapsed.saturating_sub(STEP), STEP);
-        let observed = Observation { lateness: observed.lateness.max(own_lateness), ..observed };
+        let steps = (elapsed.div_duration_f64(STEP) as u32).clamp(1, STEPS_AT_ONCE_MAX);
+        self.count_futile_steps(observed, steps);
 
-        for _ in 1..(elapsed.div_duration_f64(STEP) as usize).min(STEPS_AT_ONCE_MAX) {
-            self.step(observed);
-        }
-        self.step(observed)
+        let lateness = if observed.lacks_cpu { observed.lateness.max(own_lateness) } else { 0.0 };
+        let helps_peer = observed.lacks_cpu && observed.peer_needs_help;
+        (0..steps).fold(Decision::default(), |_, _| self.step(lateness, helps_peer))
     }
 
-    fn step(&mut self, observed: Observation) -> Decision {
-        let lateness = if observed.lacks_cpu { observed.lateness } else { 0.0 };
-        self.count_futile_step(lateness);
-
+    fn step(&mut self, lateness: f64, helps_peer: bool) -> Decision {
         let is_futile = self.futile_steps >= FUTILE_STEPS_MAX;
         let needed = if lateness >= NEARLY_OVERDUE && !is_futile {
-            QUERY_PERMITS.len() + PUSH_PERMITS.len()
-        } else if lateness >= LATE || (observed.lacks_cpu && observed.peer_needs_help) {
+            LEVEL_MAX
+        } else if lateness >= LATE || helps_peer {
             QUERY_PERMITS.len()
         } else {
             0
@@ -104,10 +103,11 @@ impl Controller {
         }
     }
 
-    fn count_futile_step(&mut self, lateness: f64) {
-        self.steps_since_futile = self.steps_since_futile.saturating_add(1);
-        if lateness >= OVERDUE && self.level > QUERY_PERMITS.len() {
-            self.futile_steps += 1;
+    /// Judges the level that was in force during these steps. One that has yet to be applied cannot have been futile.
+    fn count_futile_steps(&mut self, observed: Observation, steps: u32) {
+        self.steps_since_futile = self.steps_since_futile.saturating_add(steps);
+        if observed.lacks_cpu && observed.lateness >= HOPELESS && self.level == LEVEL_MAX {
+            self.futile_steps += steps;
             self.steps_since_futile = 0;
         } else if self.steps_since_futile >= SPARED_STEPS {
             self.futile_steps = 0;

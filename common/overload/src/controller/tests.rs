@@ -39,7 +39,7 @@ impl Model {
         let mut peer = Controller::default();
         let mut peer_permits: Permits = None;
         let mut next_slot = 0;
-        let mut began = 0;
+        let mut due = 0;
         let mut work_left = 0.0;
 
         let steps = INTERVAL_STEPS * INTERVALS;
@@ -48,17 +48,18 @@ impl Model {
             if work_left <= 0.0 && slot >= next_slot {
                 outcome.missed += slot - next_slot;
                 next_slot = slot + 1;
-                began = step;
+                due = slot * INTERVAL_STEPS;
                 work_left = self.rules * f64::from(INTERVAL_STEPS);
             }
 
             let active = |permits: Permits| permits.unwrap_or(1.0).min(1.0);
             let requests = self.query_threads * active(decision.queries) + self.push_threads * active(decision.pushes);
-            let lateness = if work_left > 0.0 { f64::from(step + 1 - began) / f64::from(INTERVAL_STEPS) } else { 0.0 };
+            let lateness = if work_left > 0.0 { f64::from(step + 1 - due) / f64::from(INTERVAL_STEPS) } else { 0.0 };
             work_left -= 1.0 / (1.0 + requests + self.other_threads + self.peer_query_threads * active(peer_permits));
 
             // Under a quota, even a single thread waits.
-            peer_permits = peer.step(Observation { peer_needs_help: decision.needs_help, ..starved(0.0) }).queries;
+            peer_permits =
+                peer.advance(Observation { peer_needs_help: decision.needs_help, ..starved(0.0) }, STEP).queries;
             decision = decide(starved(lateness));
             outcome.peer_queries_held += peer_permits.map_or(0.0, |_| 1.0 / f64::from(steps));
             outcome.queries_held += decision.queries.map_or(0.0, |_| 1.0 / f64::from(steps));
@@ -69,7 +70,7 @@ impl Model {
 
     fn controlled(self) -> Outcome {
         let mut controller = Controller::default();
-        self.run(|observed| controller.step(observed))
+        self.run(|observed| controller.advance(observed, STEP))
     }
 
     fn uncontrolled(self) -> Outcome {
@@ -87,8 +88,8 @@ fn a_busy_node_or_machine_holds_back_nothing_while_rules_are_on_time() {
 #[test]
 fn work_that_is_late_for_another_reason_than_cpu_holds_back_nothing() {
     let mut controller = Controller::default();
-    let observed = Observation { lateness: 5.0, lacks_cpu: false, peer_needs_help: true };
-    assert!((0..100).all(|_| controller.step(observed) == Decision::default()));
+    let observed = Observation { lacks_cpu: false, peer_needs_help: true, ..starved(5.0) };
+    assert!((0..100).all(|_| controller.advance(observed, STEP) == Decision::default()));
 }
 
 #[test]
@@ -105,7 +106,7 @@ fn rules_miss_nothing_beside_the_queries_of_a_peer_that_shares_the_cpu() {
     for rules in [0.3, 0.5, 0.7] {
         let model = Model { rules, peer_query_threads: 3.0, ..Model::default() };
         let mut controller = Controller::default();
-        let alone = model.run(|observed| Decision { needs_help: false, ..controller.step(observed) });
+        let alone = model.run(|observed| Decision { needs_help: false, ..controller.advance(observed, STEP) });
         assert!(alone.missed > 10, "{model:?}: {alone:?}");
         assert_eq!(model.controlled().missed, 0, "{model:?}");
     }
@@ -115,7 +116,7 @@ fn rules_miss_nothing_beside_the_queries_of_a_peer_that_shares_the_cpu() {
 fn a_node_that_helps_a_peer_spares_its_pushes_and_asks_for_no_help_itself() {
     let mut controller = Controller::default();
     let observed = Observation { peer_needs_help: true, ..starved(0.0) };
-    let decision = (0..100).fold(Decision::default(), |_, _| controller.step(observed));
+    let decision = (0..100).fold(Decision::default(), |_, _| controller.advance(observed, STEP));
     assert_eq!((decision.queries, decision.pushes, decision.needs_help), (Some(0.0625), None, false));
 }
 
@@ -132,6 +133,14 @@ fn pushes_are_held_back_only_if_holding_back_queries_is_not_enough() {
 }
 
 #[test]
+fn pushes_stay_held_back_for_a_group_that_is_late_but_catches_up() {
+    for rules in [0.5, 0.6, 0.7, 0.8] {
+        let outcome = Model { rules, push_threads: 2.0, ..Model::default() }.controlled();
+        assert_eq!(outcome.missed, 0, "{rules}: {outcome:?}");
+    }
+}
+
+#[test]
 fn a_group_that_can_never_be_on_time_does_not_keep_pushes_or_peers_held_back() {
     for rules in [1.2, 2.0, 10.0] {
         let outcome = Model { rules, push_threads: 0.2, ..Model::default() }.controlled();
@@ -142,11 +151,12 @@ fn a_group_that_can_never_be_on_time_does_not_keep_pushes_or_peers_held_back() {
 #[test]
 fn queries_keep_a_permit_and_everything_is_released_within_a_minute() {
     let mut controller = Controller::default();
-    let mut after = |steps, lateness| (0..steps).fold(Decision::default(), |_, _| controller.step(starved(lateness)));
+    let mut after =
+        |steps, lateness| (0..steps).fold(Decision::default(), |_, _| controller.advance(starved(lateness), STEP));
     assert_eq!(after(1, 0.9), Decision { level: 1, queries: Some(4.0), needs_help: true, ..Decision::default() });
     assert_eq!(
         after(99, 0.9),
-        Decision { level: 11, queries: Some(0.0625), pushes: Some(0.25), cancels_queries: true, needs_help: true }
+        Decision { level: 11, queries: Some(0.0625), pushes: Some(0.0625), cancels_queries: true, needs_help: true }
     );
     assert_eq!(after(50, 0.0), Decision { level: 6, queries: Some(0.0625), ..Decision::default() });
     assert_eq!(after(60, 0.0), Decision::default());
@@ -160,4 +170,14 @@ fn a_caller_that_a_flood_delays_makes_up_for_its_steps() {
     // No evaluation has begun yet.
     assert_eq!([2.0, 3.0, 6.0].map(|seconds| level_after(starved(0.0), seconds)), [0, 6, 11]);
     assert_eq!(level_after(Observation { lacks_cpu: false, ..starved(0.9) }, 60.0), 0, "the process was suspended");
+}
+
+#[test]
+fn floods_that_holding_back_ends_each_time_do_not_make_it_futile() {
+    let mut controller = Controller::default();
+    for flood in 0..50 {
+        assert_eq!(controller.advance(starved(2.0), Duration::from_secs(6)).pushes, Some(0.0625), "flood {flood}");
+        let calm = (0..120).fold(Decision::default(), |_, _| controller.advance(starved(0.1), STEP));
+        assert_eq!(calm.level, 0);
+    }
 }

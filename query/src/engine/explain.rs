@@ -154,7 +154,7 @@ impl QueryRun<'_> {
         let started = self.now();
         let value = if analyze { Some(self.value(&prepared, &query).await?.0) } else { None };
         let took = self.now() - started;
-        self.engine.metrics.read(query.samples_read());
+        self.engine.metrics.read(&query);
 
         let plan = match &prepared {
             PlannedQuery::Rows(rows) => {

@@ -7,6 +7,7 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
+use crate::exec::QueryContext;
 use crate::results_cache;
 use crate::sql::PoolMetrics;
 
@@ -21,6 +22,7 @@ pub struct Metrics {
     pub(super) queued: IntGaugeVec,
     pub(super) queue_refusals: IntCounter,
     samples: IntCounter,
+    samples_read: IntCounter,
     pub(super) retries: IntCounter,
     pub(super) sequential_joins: IntCounter,
     pub(crate) limited_probes: IntCounter,
@@ -90,6 +92,11 @@ impl Metrics {
             samples: IntCounter::new(
                 "prometheus_engine_query_samples_total",
                 "The total number of samples loaded by all queries.",
+            )
+            .expect(VALID),
+            samples_read: IntCounter::new(
+                "prometheus_engine_query_samples_read_total",
+                "Samples that queries have read. A sample counts once, even if the windows of several steps contain it.",
             )
             .expect(VALID),
             retries: IntCounter::new(
@@ -195,17 +202,20 @@ impl Metrics {
         self.durations.observe([slice.as_str()], duration.as_secs_f64());
     }
 
-    pub(super) fn read(&self, samples: u64) {
+    pub(super) fn read(&self, query: &QueryContext) {
+        let samples = query.samples_read();
         self.samples.inc_by(samples);
+        self.samples_read.inc_by(samples.saturating_sub(query.reused.get().total));
     }
 
-    fn parts(&self) -> [&dyn Collector; 22] {
+    fn parts(&self) -> [&dyn Collector; 23] {
         [
             &self.queries,
             &self.concurrent_max,
             &self.queued,
             &self.queue_refusals,
             &self.samples,
+            &self.samples_read,
             &self.retries,
             &self.sequential_joins,
             &self.limited_probes,

@@ -83,7 +83,7 @@ impl QueryRun<'_> {
         let sorting = evaluated.as_ref().map_or(Duration::ZERO, |(_, sorting)| *sorting);
         metrics.took(QueryPhase::InnerEval, done - prepared - sorting);
         metrics.took(QueryPhase::ResultSort, sorting);
-        metrics.read(query.samples_read());
+        metrics.read(&query);
 
         let (value, _) = evaluated?;
         let (mut warnings, infos) = query.annotations.render(self.expression.text);

@@ -107,7 +107,7 @@ impl Statement {
         let _waiting = query.cancel_on_drop();
 
         let ended = timeout_at(registered.ends, self.run_in_process(context).boxed()).await;
-        engine.metrics.read(query.samples_read());
+        engine.metrics.read(&query);
         ended.map_err(over_time(PHASE_EVALUATION))??;
 
         Ok(QueryStats {

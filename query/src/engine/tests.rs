@@ -565,11 +565,16 @@ fn metrics_count_queries_and_their_samples() {
     use prometheus::core::Collector;
     let engine = engine(series(2), EngineOptions::default());
     instant(&engine, "m").unwrap();
+    let range = QueryRange { start_ms: 0, end_ms: 20_000, step: Duration::from_secs(10) };
+    let overlapping = "count_over_time(m[15s])";
+    block_on(engine.range(&TenantId::anonymous(), overlapping, range, QueryOptions::default())).unwrap();
+
     let families = engine.metrics().collect();
     let family = |name: &str| families.iter().find(|family| family.name() == name).unwrap_or_else(|| panic!("{name}"));
     assert_eq!(family("prometheus_engine_queries").get_metric()[0].get_gauge().get_value(), 0.0);
     assert_eq!(family("prometheus_engine_queries_concurrent_max").get_metric()[0].get_gauge().get_value(), 20.0);
-    assert_eq!(family("prometheus_engine_query_samples_total").get_metric()[0].get_counter().get_value(), 2.0);
+    assert_eq!(family("prometheus_engine_query_samples_total").get_metric()[0].get_counter().get_value(), 12.0);
+    assert_eq!(family("prometheus_engine_query_samples_read_total").get_metric()[0].get_counter().get_value(), 8.0);
     let slices = family("prometheus_engine_query_duration_seconds").get_metric();
     assert_eq!(slices.len(), 4);
     assert!(slices.iter().all(|slice| slice.get_summary().get_quantile().len() == 3));

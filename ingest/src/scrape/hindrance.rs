@@ -48,7 +48,7 @@ impl Hindrance {
 
     fn explanation(self) -> &'static str {
         match self {
-            Self::BodyMemory => "its memory for scraped bodies is used up",
+            Self::BodyMemory => "it has no memory for their requests or bodies",
             Self::Cpu => "it has too little CPU to read their responses in time",
             Self::DefaultLimit => "of its default limits, which body_size_limit and sample_limit can raise",
             Self::Overload => "too many samples are waiting to be stored",

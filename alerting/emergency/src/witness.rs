@@ -15,6 +15,10 @@ const EVIDENCE_VALIDITY: Duration = Duration::from_secs(10);
 
 /// Contact with a quorum ends an outage only after this time, because a node in a crash loop makes contact too.
 const CONTACT_MAX: Duration = Duration::from_millis(RELAPSE_MS.unsigned_abs());
+/// Contact that is no longer than this counts as a part of the outage, because it is too short for rules to recover.
+const BRIEF_CONTACT_MAX: Duration = Duration::from_secs(10);
+/// A node that has just been heard may lead with the vote of this one, and be gone again, so its response is ignored this long.
+const NEWCOMER_FOR: Duration = Duration::from_secs(8);
 /// The interval between observations.
 pub(crate) const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// A follower is left to evaluate once it has kept responding for this long. One in a crash loop would never do so.
@@ -48,7 +52,9 @@ pub(crate) struct Witness {
     missed: BTreeSet<NodeId>,
     /// The last period in which the responses of each node kept changing.
     responding: BTreeMap<NodeId, Period>,
-    /// Since when all partitions have had a quorum again. That time neither confirms the outage nor ends it.
+    /// Since when each reachable peer has been so in this outage.
+    heard_since: BTreeMap<NodeId, Duration>,
+    /// Since when all partitions have had a quorum again. That time does not end the outage, and confirms it only if it is brief.
     contact_since: Option<Duration>,
 }
 
@@ -69,14 +75,19 @@ impl Witness {
     ) {
         if let (Some(_), Some(period)) = (self.contact_since.take(), &mut self.confirmed) {
             let skipped = now.saturating_sub(period.until + ASK_INTERVAL);
-            *period = Period { since: period.since + skipped, until: period.until + skipped };
+            period.until += skipped;
+            if skipped > BRIEF_CONTACT_MAX {
+                period.since += skipped;
+            }
         }
+        self.note_heard(view, now);
 
         let has_bucket = view.missing.iter().all(|node| responses.contains_key(node));
         let has_majority = 2 * (agreeing_peers + 1) > view.members;
 
         let new: Vec<_> = responses
             .iter()
+            .filter(|(node, _)| self.heard_since.get(node).is_none_or(|since| now >= *since + NEWCOMER_FOR))
             .filter(|(node, response)| self.responses.get(node).is_some_and(|known| known != *response))
             .map(|(node, response)| (*node, response.standing()))
             .collect();
@@ -125,6 +136,12 @@ impl Witness {
         }
         // What these nodes respond while they are in contact says nothing about the time after it.
         self.responses.retain(|node, _| !view.reachable_peers.contains(node));
+        self.note_heard(view, now);
+    }
+
+    fn note_heard(&mut self, view: &ClusterView, now: Duration) {
+        let since = |node: &NodeId| self.heard_since.get(node).copied().unwrap_or(now);
+        self.heard_since = view.reachable_peers.iter().map(|node| (*node, since(node))).collect();
     }
 
     /// Returns for how long the missing nodes have been evaluating all rules without this one.
@@ -183,10 +200,37 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_of_contact_pauses_the_witness_unless_the_others_had_leaders_all_along() {
-        assert_eq!(confirmed_in_crash_loop(|_| None), Some(39));
-        assert_eq!(confirmed_in_crash_loop(|second| Some(second / 8 * 8 + 5)), Some(39));
+    fn a_moment_of_contact_belongs_to_the_outage_unless_the_others_had_leaders_all_along() {
+        assert_eq!(confirmed_in_crash_loop(|_| None), Some(60));
+        assert_eq!(confirmed_in_crash_loop(|second| Some(second / 8 * 8 + 5)), Some(60));
         assert_eq!(confirmed_in_crash_loop(|_| Some(0)), Some(4));
+    }
+
+    #[test]
+    fn longer_contact_only_pauses_the_witness() {
+        let mut witness = Witness::default();
+        let view = ClusterView::default();
+        witness.observe(&view, BTreeMap::new(), 0, Duration::ZERO);
+        witness.observe_contact(&view, None, Duration::from_secs(1));
+        witness.observe(&view, BTreeMap::new(), 0, Duration::from_secs(25));
+        assert_eq!(witness.confirmed_for(Duration::from_secs(25)), Some(ASK_INTERVAL));
+    }
+
+    #[test]
+    fn a_leader_that_this_node_hears_objects_only_once_it_has_stayed() {
+        let confirmed_after = |heard_seconds: u64| {
+            let mut witness = Witness::default();
+            let end = 30 + heard_seconds;
+            for second in 0..end {
+                let reachable_peers = (second >= 30).then_some(NodeId(1)).into_iter().collect();
+                let view =
+                    ClusterView { members: 3, missing: [NodeId(1)].into(), reachable_peers, ..Default::default() };
+                let responses = [(NodeId(1), KnockResponse(format!("leads {}", second.max(30)).into()))];
+                witness.observe(&view, responses.into(), 0, Duration::from_secs(second));
+            }
+            witness.confirmed_for(Duration::from_secs(end)).map(|time| time.as_secs())
+        };
+        assert_eq!([8, 9].map(confirmed_after), [Some(37), None]);
     }
 
     #[test]

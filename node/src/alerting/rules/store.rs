@@ -67,37 +67,7 @@ pub struct ClusterStore {
 
 impl Store for ClusterStore {
     fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
-        Box::pin(async move {
-            let shared_scans = self.shared_scans.clone();
-            let origin = self.origin.clone();
-            let source = self.outage().await?.map(|outage| self.node.source_during(&outage));
-            let options = QueryOptions {
-                source,
-                overlay: self.outage_reads.as_ref().map(|reads| reads.overlay.clone()),
-                shared_scans,
-                origin,
-                reader: Reader::Rule,
-                resolution: self.node.rule_resolution(),
-                scope: self.scope(),
-                requires_recent_remote: true,
-                ..QueryOptions::default()
-            };
-
-            let outcome = match self.parsed.get(expression) {
-                Some((shown, tree)) => self.engine.instant_parsed(&self.tenant, shown, tree, at, options).await,
-                None => self.engine.instant(&self.tenant, expression, at, options).await,
-            };
-            let outcome = outcome.map_err(|error| self.node.counted(error).to_string())?;
-            if outcome.warnings.iter().any(|warning| warning.kind == WarningKind::AllDropped) {
-                Box::pin(self.check_dropped(expression, at)).await?;
-            }
-            let elements = elements(outcome.value)?;
-            if let Some(cost) = &self.group_cost {
-                cost.add_query(at, outcome.stats.peak_samples, elements.len());
-            }
-            let warnings = outcome.warnings.into_iter().filter_map(input_warning).collect();
-            Ok(RuleInput { elements, warnings, ..RuleInput::default() })
-        })
+        self.read(move |outage| Box::pin(self.query_during(outage, expression, at)))
     }
 
     fn together(&self) -> Option<Box<dyn Store>> {
@@ -136,16 +106,18 @@ impl Store for ClusterStore {
     }
 
     fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
-        Box::pin(async move {
-            let found =
-                self.node.newest(self.lookup(matchers, range).await?).await.map_err(|error| error.to_string())?;
-            Ok(found.into_iter().map(new_sample).collect())
+        self.read(move |outage| {
+            let request = self.lookup(matchers.clone(), range, outage);
+            Box::pin(async move {
+                let found = self.node.newest(request).await.map_err(|error| error.to_string())?;
+                Ok(found.into_iter().map(new_sample).collect())
+            })
         })
     }
 
     fn abandoned(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
         Box::pin(async move {
-            let found = abandoned(&*self.node.source, &self.lookup(matchers, range).await?).await;
+            let found = abandoned(&*self.node.source, &self.lookup(matchers, range, self.outage().await?)).await;
             Ok(found.map_err(|error| error.to_string())?.into_iter().map(new_sample).collect())
         })
     }
@@ -231,17 +203,64 @@ impl ClusterStore {
         meta.layouts_of(tenant).unwrap_or_else(|| schedule.of_wide_tenant(tenant)).in_era(era)
     }
 
-    async fn lookup(&self, matchers: Vec<Matcher>, range: TimeRange) -> Result<IndexRequest, String> {
+    /// Runs `read`, which gets the outage that it must work around in an emergency evaluation.
+    fn read<'a, T: Send + 'a>(
+        &'a self,
+        read: impl Fn(Option<Arc<Outage>>) -> BoxFuture<'a, Result<T, String>> + Send + Sync + 'a,
+    ) -> BoxFuture<'a, Result<T, String>> {
+        match &self.outage_reads {
+            None => read(None),
+            Some(reads) => Box::pin(reads.read(&self.node, move |outage| read(Some(outage)))),
+        }
+    }
+
+    async fn query_during(
+        &self,
+        outage: Option<Arc<Outage>>,
+        expression: &str,
+        at: TimestampMs,
+    ) -> Result<RuleInput, String> {
+        let shared_scans = self.shared_scans.clone();
+        let origin = self.origin.clone();
+        let source = outage.map(|outage| self.node.source_during(&outage));
+        let options = QueryOptions {
+            source,
+            overlay: self.outage_reads.as_ref().map(|reads| reads.overlay.clone()),
+            shared_scans,
+            origin,
+            reader: Reader::Rule,
+            resolution: self.node.rule_resolution(),
+            scope: self.scope(),
+            requires_recent_remote: true,
+            ..QueryOptions::default()
+        };
+
+        let outcome = match self.parsed.get(expression) {
+            Some((shown, tree)) => self.engine.instant_parsed(&self.tenant, shown, tree, at, options).await,
+            None => self.engine.instant(&self.tenant, expression, at, options).await,
+        };
+        let outcome = outcome.map_err(|error| self.node.counted(error).to_string())?;
+        if outcome.warnings.iter().any(|warning| warning.kind == WarningKind::AllDropped) {
+            Box::pin(self.check_dropped(expression, at)).await?;
+        }
+        let elements = elements(outcome.value)?;
+        if let Some(cost) = &self.group_cost {
+            cost.add_query(at, outcome.stats.peak_samples, elements.len());
+        }
+        let warnings = outcome.warnings.into_iter().filter_map(input_warning).collect();
+        Ok(RuleInput { elements, warnings, ..RuleInput::default() })
+    }
+
+    fn lookup(&self, matchers: Vec<Matcher>, range: TimeRange, outage: Option<Arc<Outage>>) -> IndexRequest {
         let memory = Arc::new(self.memory.account(MemoryKind::Metadata));
-        let outage = self.outage().await?;
-        Ok(IndexRequest {
+        IndexRequest {
             tenant: self.tenant.clone(),
             matcher_sets: vec![matchers],
             range,
             limit: usize::MAX,
             memory,
             outage,
-        })
+        }
     }
 
     /// Rule files belong to the operator, so the limits of tenants apply only to uploaded rules.
@@ -266,14 +285,8 @@ impl ClusterStore {
         let selectors = self.engine.inputs(expression).map(|inputs| inputs.selectors).unwrap_or_default();
         for (selector, reach_ms) in selectors {
             let Some(error) = dropping::rule_error(self.node.drop_rules(), &scope, &selector) else { continue };
-            let request = IndexRequest {
-                tenant: self.tenant.clone(),
-                matcher_sets: vec![selector],
-                range: TimeRange::new(at.saturating_sub(reach_ms.min(RECENT_MS)), at),
-                limit: usize::MAX,
-                memory: Arc::new(self.memory.account(MemoryKind::Metadata)),
-                outage: self.outage().await?,
-            };
+            let range = TimeRange::new(at.saturating_sub(reach_ms.min(RECENT_MS)), at);
+            let request = self.lookup(selector, range, self.outage().await?);
             if self.node.scoped(&scope).newest(request).await.map_err(|error| error.to_string())?.is_empty() {
                 return Err(error);
             }

@@ -3,7 +3,7 @@
 
 mod buffer;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -13,8 +13,9 @@ use pharos_memory::Loan;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::matcher::all_match;
+use pharos_model::sample::is_stale;
 use pharos_model::vector::Point;
-use pharos_model::{LabelSet, Matcher, TenantId, TimestampMs};
+use pharos_model::{LabelSet, Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_query::source::{RemoteMemory, RemoteSelector, SeriesOverlay};
 use pharos_query::{QueryError, Series};
 use pharos_rules::inputs::fixed_name;
@@ -170,6 +171,26 @@ impl TenantHead {
         let series = state.select(&self.tenant, matchers)?.into_iter().flat_map(|buffer| buffer.matching(matchers));
         Ok(series.filter_map(|(labels, series)| Some((labels.clone(), series.first_ts?))).collect())
     }
+
+    /// Brings the newest `stored` sample of each matching series up to date with the head, which may also end or add series.
+    pub(crate) fn newest(
+        &self,
+        stored: Vec<NewSample>,
+        matchers: &[Matcher],
+        range: TimeRange,
+    ) -> Result<Vec<NewSample>, String> {
+        let mut newest: BTreeMap<_, _> = stored.into_iter().map(|sample| (sample.labels.clone(), sample)).collect();
+        let state = self.head.state.read();
+        for (labels, series) in state.select(&self.tenant, matchers)?.into_iter().flat_map(|it| it.matching(matchers)) {
+            let Some((ts, point)) = series.newest(range) else { continue };
+            if newest.get(labels).is_none_or(|stored| stored.ts < ts) {
+                newest.insert(labels.clone(), NewSample { labels: labels.clone(), ts, point });
+            }
+        }
+
+        let has_ended = |sample: &NewSample| matches!(sample.point, Point::Float(value) if is_stale(value));
+        Ok(newest.into_values().filter(|sample| !has_ended(sample)).collect())
+    }
 }
 
 impl SeriesOverlay for TenantHead {
@@ -196,6 +217,23 @@ mod tests {
     use prometheus::Registry;
 
     use super::*;
+
+    #[test]
+    fn the_head_continues_ends_and_adds_to_the_stored_series() {
+        let metrics = Metrics::register(&Registry::new()).unwrap();
+        let head = Arc::new(Head::new(MemoryBudget::new(1 << 20).loan(), 10_000, metrics));
+        let head = TenantHead { head, tenant: TenantId::anonymous() };
+        let selector = [Matcher::equal(METRIC_NAME, "up")];
+        let labels = |job: &str| LabelSet::from_pairs([(METRIC_NAME, "up"), ("job", job)]);
+        let sample = |job, ts| NewSample { labels: labels(job), ts, point: Point::Float(1.0) };
+        head.keep(&selector, 100);
+        head.write([sample("a", 20), sample("a", 40), sample("b", 5), sample("e", 20)]);
+        head.write(pharos_rules::store::markers(vec![labels("c")], 20));
+
+        let stored = Vec::from(["a", "b", "c", "d"].map(|job| sample(job, 10)));
+        let expected = [sample("a", 20), sample("b", 10), sample("d", 10), sample("e", 20)];
+        assert_eq!(head.newest(stored, &selector, TimeRange::new(0, 30)).unwrap(), expected);
+    }
 
     #[test]
     fn the_head_keeps_what_rules_read_and_drops_its_largest_metric_at_its_limit() {

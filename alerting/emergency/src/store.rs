@@ -120,7 +120,10 @@ impl Store for EmergencyStore {
     }
 
     fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
-        self.replicas.newest(matchers, range)
+        Box::pin(async move {
+            let stored = self.replicas.newest(matchers.clone(), range).await?;
+            self.auditor.head.newest(stored, &matchers, range)
+        })
     }
 
     fn gaps(&self) -> Vec<Gap> {

@@ -84,6 +84,10 @@ impl MetricBuffer {
 }
 
 impl SeriesBuffer {
+    pub(super) fn newest(&self, range: TimeRange) -> Option<(TimestampMs, Point)> {
+        self.samples.iter().rfind(|(ts, _)| range.contains(*ts)).cloned()
+    }
+
     pub(super) fn read(&self, labels: &LabelSet, range: TimeRange) -> Series {
         let mut series = Series { labels: labels.clone(), ..Series::default() };
         for (ts, point) in self.samples.iter().filter(|(ts, _)| range.contains(*ts)).cloned() {

@@ -104,8 +104,14 @@ impl Targets {
         self.pages.changing_since.get_or_init(Instant::now);
     }
 
-    /// Returns the compressed remote write requests with what scrapes would have stored in some of the past rounds.
-    pub(super) fn history(&self, rounds: &[usize]) -> Result<Vec<Bytes>> {
+    /// Returns the time of the first round.
+    pub(super) fn origin_ms(&self) -> i64 {
+        self.pages.origin_ms
+    }
+
+    /// Returns the compressed remote write requests with what scrapes would have stored in some of the past rounds,
+    /// if the first round had been at `start_ms`.
+    pub(super) fn history(&self, rounds: &[usize], start_ms: i64) -> Result<Vec<Bytes>> {
         let Pages { pages, origin_ms, .. } = &*self.pages;
         let mut requests = Vec::new();
         for (target, page) in pages.iter().enumerate() {
@@ -114,8 +120,9 @@ impl Targets {
                 let mut body = Vec::new();
                 for &(at, line) in lines {
                     let present = rounds.iter().filter(|round| line.rounds.contains(round));
-                    let times = present.map(|&round| origin_ms + round as i64 * INTERVAL_MS);
-                    let samples: Vec<_> = times.map(|ts| (ts, self.pages.value(target, at, ts))).collect();
+                    let ages = present.map(|&round| round as i64 * INTERVAL_MS);
+                    let samples: Vec<_> =
+                        ages.map(|age| (start_ms + age, self.pages.value(target, at, origin_ms + age))).collect();
                     if !samples.is_empty() {
                         series_fields(&mut body, &line.labels, samples);
                     }
@@ -126,6 +133,15 @@ impl Targets {
             }
         }
         Ok(requests)
+    }
+
+    /// Returns a compressed remote write request with one sample of each target, which reaches every partition.
+    pub(super) fn one_sample_each(&self, ts: i64) -> Result<Bytes> {
+        let mut body = Vec::new();
+        for line in self.pages.pages.iter().filter_map(|page| page.first()) {
+            series_fields(&mut body, &line.labels, [(ts, 0.0)]);
+        }
+        Ok(snap::raw::Encoder::new().compress_vec(&body)?.into())
     }
 }
 

@@ -2,8 +2,8 @@
 """Pushes 30 past days of changing pods to three nodes with a retention of five days, and checks that nothing keeps growing.
 
 Memory, threads, file descriptors, disk space and objects must peak in the last third of the run within a tenth of their
-peak in the middle third. Each day is also read back. The defaults take 15 minutes. Needs a release build and
-`pip install cramjam`.
+peak in the middle third. After each day, every node also reads back the retained days, which fills its caches up to their
+limits by the middle third. The defaults take 15 minutes. Needs a release build and `pip install cramjam`.
 """
 
 import argparse
@@ -64,10 +64,10 @@ def usage(nodes: list[Server], store: Path) -> dict[str, float]:
     }
 
 
-def check_day(node: Server, pods: int, end_ms: int) -> None:
-    [found] = node.data("/api/v1/query", query="sum(count_over_time(metric_0[1d]))", time=(end_ms - 1) / 1000)["result"]
-    if int(found["value"][1]) != pods * DAY_MS // INTERVAL_MS:
-        raise SystemExit(f"the day that ends at {end_ms} has {found['value'][1]} samples of one metric")
+def check_days(node: Server, pods: int, days: int, end_ms: int) -> None:
+    [found] = node.data("/api/v1/query", query=f"sum(count_over_time(metric_0[{days}d]))", time=(end_ms - 1) / 1000)["result"]
+    if int(found["value"][1]) != days * pods * DAY_MS // INTERVAL_MS:
+        raise SystemExit(f"the {days} days that end at {end_ms} have {found['value'][1]} samples of one metric")
 
 
 def main() -> None:
@@ -93,7 +93,8 @@ def main() -> None:
             peak = peaks[3 * hour // hours]
             peak.update({name: max(value, peak.get(name, 0)) for name, value in current.items()})
             if hour % 24 == 23:
-                check_day(nodes[hour // 24 % len(nodes)], options.pods, start_ms + (hour + 1) * HOUR_MS)
+                for node in nodes:
+                    check_days(node, options.pods, min(hour // 24 + 1, RETENTION_DAYS), start_ms + (hour + 1) * HOUR_MS)
                 print(f"day {hour // 24 + 1}:", {name: round(value) for name, value in current.items()}, flush=True)
             time.sleep(max(0.0, due - time.monotonic()))
 

@@ -181,7 +181,8 @@ impl Ruler {
         let errors = LazyCell::new(|| scrape_errors(scrapes, &self.tenant));
         for (configured, state) in self.manager.states() {
             let Some(slot) = state.evaluated_at.and(state.slot) else { continue };
-            let is_current = || self.planned.get(&configured.key()).is_some_and(|it| still_applies(it, &current));
+            let planned = self.planned.get(&configured.key());
+            let is_current = || planned.is_some_and(|planned| current.iter().any(|it| it.raises_alerts_of(planned)));
             if self.collected.insert(configured.key(), slot) != Some(slot) && is_current() {
                 let state =
                     Arc::new(EmergencyAlerts { slot, alerts: new_alerts(&configured, &state, outage, &errors) });
@@ -209,22 +210,6 @@ impl Ruler {
         let all = self.manager.configured().iter().flat_map(|it| &it.group.rules).filter(is_alerting).count();
         all - complete.map(|(rule, _)| rule).filter(is_alerting).count()
     }
-}
-
-/// Returns whether the `current` groups would raise all alerts of `planned` too. New rules and annotations change nothing in that.
-fn still_applies(planned: &ConfiguredGroup, current: &[Arc<ConfiguredGroup>]) -> bool {
-    let is_same_group =
-        |it: &&Arc<ConfiguredGroup>| it.file_key == planned.file_key && it.group.name == planned.group.name;
-    let Some(current) = current.iter().find(is_same_group) else { return false };
-
-    let decides_alike = |old: &Rule, new: &Rule| match (old, new) {
-        (Rule::Alerting(old), Rule::Alerting(new)) => {
-            old.name == new.name && old.source == new.source && old.hold_ms == new.hold_ms && old.labels == new.labels
-        }
-        _ => old == new,
-    };
-    current.group.query_offset_ms == planned.group.query_offset_ms
-        && planned.group.rules.iter().all(|old| current.group.rules.iter().any(|new| decides_alike(old, new)))
 }
 
 /// Returns the error of each target whose last scrape has failed, by its [`key`].

@@ -284,7 +284,8 @@ impl Dispatcher {
         let group = &self.groups[&pipeline.group];
         let muted_at_flush = group.always_muted.iter().filter_map(|labels| self.alerts.get(labels, as_of));
         let resolved_since = muted_at_flush.filter(|alert| !alert.fires(as_of) && !self.mutes(&alert.labels, as_of));
-        pipeline.resolved_unmuted.iter().chain(resolved_since).cloned().collect()
+        let fires_again = |alert: &Arc<Alert>| self.alerts.get(&alert.labels, as_of).is_some_and(|it| it.fires(as_of));
+        pipeline.resolved_unmuted.iter().filter(|alert| !fires_again(alert)).chain(resolved_since).cloned().collect()
     }
 
     /// Removes alerts that are resolved or no longer routed to the group, once no receiver believes them to be firing.

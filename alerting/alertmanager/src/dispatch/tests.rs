@@ -346,6 +346,23 @@ fn a_retry_between_flushes_lists_an_inhibited_alert_that_was_resolved_together_w
     assert!(notified.iter().all(|text| text.contains(":  firing, x+x resolved")), "{notified:?}");
 }
 
+#[test]
+fn a_retry_does_not_list_an_inhibited_alert_as_resolved_if_it_fires_again() {
+    let mut node = SingleNode::new();
+    node.post("alertname=A job=x severity=page", 100);
+    node.post("alertname=A job=x severity=info", 100);
+    node.notified_until(129);
+    node.send_result = || SendResult::unknown(FailureReason::Other, "the connection broke");
+    assert_eq!(node.notified_until(130).len(), 2);
+
+    node.post("alertname=B job=x severity=page", 100);
+    node.post("alertname=A job=x severity=info", 100);
+    node.send_result = accepted;
+    let notified = node.notified_until(139);
+    assert_eq!(notified.len(), 2, "{notified:?}");
+    assert!(notified.iter().all(|text| text.contains(":  firing, x resolved")), "{notified:?}");
+}
+
 /// Builds an alert of a rule group that was evaluated at `second`.
 fn of_rule(second: i64) -> Arc<Alert> {
     Arc::new(Alert {

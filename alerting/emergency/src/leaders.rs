@@ -4,11 +4,10 @@
 use std::collections::BTreeSet;
 
 use pharos_model::{PartitionId, TimestampMs};
+use pharos_rules::gap::PAUSE_WITHOUT_SPARE_MAX_MS;
 
 /// A longer pause between observations means that the process was suspended, and may have missed an outage.
 const PAUSE_MAX_MS: i64 = 15_000;
-/// The same while another node is missing, when the pause itself may have cost the quorum. An observation takes up to 2.5 s.
-const PAUSE_WITHOUT_SPARE_MAX_MS: i64 = 4_500;
 
 #[derive(Debug, Default)]
 pub(crate) struct Leaders {

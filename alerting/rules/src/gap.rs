@@ -26,6 +26,9 @@ pub const CATCH_UP_MS: i64 = 120_000;
 /// No gap holds anything back for longer than this after its end, and no failed scrape or write after its start.
 /// Neither is a result withheld for longer while some of its series have current samples.
 pub const HOLD_MAX_MS: i64 = 300_000;
+/// While another node is missing, a longer pause between a node's observations may itself have cost the quorum. An
+/// observation takes up to four seconds.
+pub const PAUSE_WITHOUT_SPARE_MAX_MS: i64 = 4_500;
 /// For this long after a gap, it holds back the rules whose series cannot be checked.
 const UNCHECKED_MS: i64 = 30_000;
 /// A gap begins at the last check that found no fault. Samples may still have been stored for this long.

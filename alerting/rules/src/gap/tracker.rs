@@ -7,13 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::outage::Outage;
 use super::{
-    CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, KEPT_MS, LASTING_MS, ONGOING_MS, RELAPSE_MS, Starvations, StarvedTarget,
+    CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, KEPT_MS, LASTING_MS, ONGOING_MS, PAUSE_WITHOUT_SPARE_MAX_MS, RELAPSE_MS,
+    Starvations, StarvedTarget,
 };
 
 /// A longer pause between observations means that the process was suspended, and vouches for nothing.
 const PAUSE_MAX_MS: i64 = 20_000;
-/// The same while another node is missing, when this one's pause may have cost the quorum. A check takes up to four seconds.
-const PAUSE_WITHOUT_SPARE_MAX_MS: i64 = 4_500;
 /// A shorter distance between two periods shows only that nodes observe at different moments.
 const HOLE_MIN_MS: i64 = 3_000;
 /// Maximum number of periods. Beyond it, the shortest ones count as part of their outage.

@@ -205,7 +205,7 @@ impl Metrics {
     pub(super) fn read(&self, query: &QueryContext) {
         let samples = query.samples_read();
         self.samples.inc_by(samples);
-        self.samples_read.inc_by(samples.saturating_sub(query.reused.get().total));
+        self.samples_read.inc_by(samples.saturating_sub(query.reused.total()));
     }
 
     fn parts(&self) -> [&dyn Collector; 23] {

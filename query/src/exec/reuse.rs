@@ -38,7 +38,11 @@ impl ReuseCounter {
         self.add_at(reused.per_step.into_iter().map(counted).enumerate());
     }
 
+    pub(crate) fn total(&self) -> u64 {
+        self.total.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn get(&self) -> ReusedSamples {
-        ReusedSamples { total: self.total.load(Ordering::Relaxed), per_step: self.per_step.lock().clone() }
+        ReusedSamples { total: self.total(), per_step: self.per_step.lock().clone() }
     }
 }

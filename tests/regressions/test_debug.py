@@ -32,10 +32,12 @@ def test_profiles_name_the_functions_that_use_cpu_and_memory(group, pharos):
     taken, refused = sorted(request.result() for request in both)
     assert refused == (409, b"another CPU profile is being taken: try again when it has ended\n")
     cpu = functions(taken)
-    assert "Type: cpu" in cpu and "pharos_query::" in cpu and "perf_signal_handler" not in cpu, cpu
+    assert "Type: cpu" in cpu and "query::engine::" in cpu and "perf_signal_handler" not in cpu, cpu
 
     heap = functions(server.ask("GET", "/debug/pprof/heap"))
-    assert "Type: inuse_space" in heap and "pharos_storage::" in heap and "_rjem_" not in heap, heap
+    assert "Type: inuse_space" in heap and "storage::head::" in heap and "_rjem_" not in heap, heap
+    largest = heap.split("cum%\n")[1].split(maxsplit=5)[5]
+    assert not largest.lstrip("<").startswith(("alloc", "core::", "std::", "hashbrown::")), heap
 
     for seconds in ["0", "301", "1m"]:
         assert server.ask("GET", f"/debug/pprof/profile?seconds={seconds}")[0] == 400

@@ -44,7 +44,7 @@ pub(super) fn sample_during(wait: impl FnOnce(), mappings: &[Mapping]) -> Result
         value_types: [("samples", "count"), ("cpu", "nanoseconds")],
         period: PERIOD_NS,
         duration: report.timing.duration,
-        hidden_functions: "",
+        count_hidden: |_| 0,
         samples,
     })
 }

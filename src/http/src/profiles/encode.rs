@@ -22,8 +22,8 @@ pub(super) struct Profile {
     /// How much of the second value lies between two samples.
     pub period: i64,
     pub duration: Duration,
-    /// A regular expression for the functions that pprof leaves out, together with all that they call.
-    pub hidden_functions: &'static str,
+    /// Returns how many of the innermost functions of a stack are left out.
+    pub count_hidden: fn(&[&Symbol]) -> usize,
     pub samples: Vec<Sample>,
 }
 
@@ -41,13 +41,16 @@ pub(super) fn encode(
     mappings: &[Mapping],
     resolve: fn(usize) -> Vec<Symbol>,
 ) -> io::Result<Vec<u8>> {
-    let mut tables = Tables::new(mappings, resolve);
+    let unknown = Symbol { function: WITHOUT_STACK.to_owned(), file: String::new(), line: 0 };
+    let mut symbols = HashMap::from([(0, vec![unknown])]);
+    for &address in profile.samples.iter().flat_map(|sample| &sample.stack) {
+        symbols.entry(address).or_insert_with(|| resolve(address));
+    }
 
+    let mut tables = Tables::new(mappings);
     for sample in &profile.samples {
-        // An unwinder ends a complete stack with the address 0.
-        let stack = sample.stack.strip_suffix(&[0]).unwrap_or(&sample.stack);
-        let stack = if stack.is_empty() { &[0][..] } else { stack };
-        let locations = stack.iter().map(|&address| tables.location(address)).collect();
+        let shown = shown_frames(&sample.stack, &symbols, profile.count_hidden);
+        let locations = shown.into_iter().map(|(address, symbols)| tables.location(address, symbols)).collect();
         let thread =
             sample.thread.iter().map(|name| wire::Pair { first: tables.string("thread"), second: tables.string(name) });
         let labels = thread.collect();
@@ -59,7 +62,6 @@ pub(super) fn encode(
     let message = wire::Profile {
         period_type: Some(value_types[1]),
         value_types: value_types.to_vec(),
-        drop_frames: tables.string(profile.hidden_functions),
         time_ns: started_ms.saturating_mul(1_000_000),
         duration_ns: profile.duration.as_nanos() as i64,
         period: profile.period,
@@ -71,20 +73,44 @@ pub(super) fn encode(
     compressed.finish()
 }
 
+/// Returns the addresses of a stack with their functions, except for the hidden ones. The address 0 stands for a missing
+/// stack.
+fn shown_frames<'a>(
+    stack: &[usize],
+    symbols: &'a HashMap<usize, Vec<Symbol>>,
+    count_hidden: fn(&[&Symbol]) -> usize,
+) -> Vec<(usize, &'a [Symbol])> {
+    // An unwinder ends a complete stack with the address 0.
+    let stack = stack.strip_suffix(&[0]).unwrap_or(stack);
+    let stack = if stack.is_empty() { &[0][..] } else { stack };
+
+    let functions: Vec<&Symbol> = stack.iter().flat_map(|address| &symbols[address]).collect();
+    let mut hidden = count_hidden(&functions).min(functions.len().saturating_sub(1));
+
+    let mut shown = Vec::new();
+    for address in stack {
+        let inlined = &symbols[address];
+        if hidden == 0 || hidden < inlined.len() {
+            shown.push((*address, &inlined[hidden..]));
+        }
+        hidden = hidden.saturating_sub(inlined.len());
+    }
+    shown
+}
+
 /// A message that is being built, with the IDs of what it has so far.
 struct Tables {
     message: wire::Profile,
-    resolve: fn(usize) -> Vec<Symbol>,
     strings: HashMap<String, i64>,
     functions: HashMap<(i64, i64), u64>,
-    locations: HashMap<usize, u64>,
+    /// The key is the address, and the number of its functions that are shown.
+    locations: HashMap<(usize, usize), u64>,
 }
 
 impl Tables {
-    fn new(mappings: &[Mapping], resolve: fn(usize) -> Vec<Symbol>) -> Self {
+    fn new(mappings: &[Mapping]) -> Self {
         let mut tables = Self {
             message: wire::Profile::default(),
-            resolve,
             strings: HashMap::new(),
             functions: HashMap::new(),
             locations: HashMap::new(),
@@ -123,16 +149,13 @@ impl Tables {
         })
     }
 
-    /// Returns the ID of the location of a return address. The address 0 stands for a missing stack.
-    fn location(&mut self, return_address: usize) -> u64 {
-        if let Some(&id) = self.locations.get(&return_address) {
+    /// Returns the ID of the location of a return address.
+    fn location(&mut self, return_address: usize, symbols: &[Symbol]) -> u64 {
+        let key = (return_address, symbols.len());
+        if let Some(&id) = self.locations.get(&key) {
             return id;
         }
 
-        let symbols = match return_address {
-            0 => vec![Symbol { function: WITHOUT_STACK.to_owned(), file: String::new(), line: 0 }],
-            _ => (self.resolve)(return_address),
-        };
         let line = |symbol: &Symbol| wire::Line { function: self.function(symbol), line: symbol.line.into() };
         let lines: Vec<wire::Line> = symbols.iter().map(line).collect();
 
@@ -146,7 +169,7 @@ impl Tables {
 
         let id = self.message.locations.len() as u64 + 1;
         self.message.locations.push(wire::Location { id, mapping, address, lines });
-        self.locations.insert(return_address, id);
+        self.locations.insert(key, id);
         id
     }
 }

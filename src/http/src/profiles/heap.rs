@@ -10,9 +10,19 @@ use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::ProfileError;
 use super::encode::{Profile, Sample};
+use super::symbols::Symbol;
 
-/// The functions of the allocator. Without them, a stack ends with the function that asked for the memory.
-const ALLOCATOR_FUNCTIONS: &str = "_rjem_.*|.*__rust_(re)?alloc.*|alloc::(alloc|raw_vec)::.*|<alloc::alloc::Global .*";
+/// The name of each function through which Rust enters the allocator contains one of these.
+const ALLOCATOR_ENTRIES: [&str; 6] = [
+    "_rjem_",
+    "__rust_alloc",
+    "__rust_realloc",
+    "alloc::alloc::alloc",
+    "alloc::alloc::realloc",
+    "alloc::alloc::Global::",
+];
+/// These crates allocate on behalf of their callers.
+const COLLECTION_CRATES: [&str; 5] = ["alloc::", "core::", "std::", "hashbrown::", "bytes::"];
 
 pub(super) fn dump() -> Result<Profile, ProfileError> {
     // jemalloc writes only to a path. A file in memory works on a full or read-only disk too.
@@ -53,9 +63,22 @@ fn parse(dump: &str) -> Option<Profile> {
         value_types: [("inuse_objects", "count"), ("inuse_space", "bytes")],
         period,
         duration: Duration::ZERO,
-        hidden_functions: ALLOCATOR_FUNCTIONS,
+        count_hidden: count_allocating,
         samples,
     })
+}
+
+/// Counts the innermost functions that belong to the allocator or to a collection. The next one has asked for the memory.
+fn count_allocating(stack: &[&Symbol]) -> usize {
+    let is_entry = |symbol: &&Symbol| ALLOCATOR_ENTRIES.iter().any(|entry| symbol.function.contains(entry));
+    let in_allocator = stack.iter().rposition(is_entry).map_or(0, |outermost| outermost + 1);
+
+    let is_in_collection = |symbol: &&&Symbol| {
+        // A trait method is named `<Type as Trait>::method`, and a type without a path is a primitive or a parameter.
+        let owner = symbol.function.trim_start_matches('<').split(" as ").find(|part| part.contains("::"));
+        owner.is_some_and(|owner| COLLECTION_CRATES.iter().any(|name| owner.starts_with(name)))
+    };
+    in_allocator + stack[in_allocator..].iter().take_while(is_in_collection).count()
 }
 
 #[cfg(test)]
@@ -72,6 +95,22 @@ mod tests {
         let samples = parse(dump).unwrap().samples.into_iter().map(|sample| (sample.stack, sample.values));
         let expected = [(vec![0x10, 0x2f], [131_073, 2_097_168]), (vec![0x12], [1, 104_857_600])];
         assert_eq!(samples.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn memory_belongs_to_the_caller_of_a_collection() {
+        let functions = [
+            "irallocx_prof",
+            "_rjem_realloc",
+            "<pharos_query::MeteredAllocator<A> as core::alloc::GlobalAlloc>::realloc",
+            "__rustc::__rust_realloc",
+            "alloc::raw_vec::finish_grow",
+            "<T as alloc::slice::ConvertVec>::to_vec",
+            "<pharos_model::LabelSet as core::clone::Clone>::clone",
+            "core::iter::Iterator::collect",
+        ];
+        let symbols = functions.map(|name| Symbol { function: name.to_owned(), file: String::new(), line: 0 });
+        assert_eq!(count_allocating(&symbols.each_ref()), 6);
     }
 
     #[test]

@@ -45,13 +45,28 @@ fn parse_mapping(line: &str) -> Option<Mapping> {
 pub(super) fn resolve(address: usize) -> Vec<Symbol> {
     let mut symbols = Vec::new();
     backtrace::resolve(address as *mut c_void, |symbol| {
-        symbols.extend(symbol.name().map(|name| Symbol {
-            function: format!("{name:#}"),
-            file: symbol.filename().map(|path| path.display().to_string()).unwrap_or_default(),
-            line: symbol.lineno().unwrap_or(0),
-        }));
+        let Some(name) = symbol.name() else { return };
+        let file = symbol.filename().map(|path| path.display().to_string()).unwrap_or_default();
+        let function = with_module(format!("{name:#}"), &file);
+        symbols.push(Symbol { function, file, line: symbol.lineno().unwrap_or(0) });
     });
     symbols
+}
+
+/// The line tables of a release build have bare names, such as `{async_fn#0}` or `append<T>`, which pprof would take for
+/// one function. This replaces the type arguments of such a name with the module that its file suggests.
+fn with_module(name: String, file: &str) -> String {
+    let bare = name.split('<').next().filter(|bare| !bare.is_empty() && !bare.contains("::"));
+    let source = file.strip_suffix(".rs").and_then(|path| path.rsplit_once("/src/"));
+    let (Some(bare), Some((package, module))) = (bare, source) else { return name };
+
+    // The folder of a dependency ends with its version.
+    let folder = package.rsplit('/').next().unwrap_or(package);
+    let words = folder.split('-').take_while(|word| !word.contains('.'));
+    let package = words.collect::<Vec<_>>().join("_");
+
+    let modules = module.split('/').filter(|part| !["lib", "mod"].contains(part));
+    [package.as_str()].into_iter().chain(modules).chain([bare]).collect::<Vec<_>>().join("::")
 }
 
 /// Frees the debug symbols that [`resolve`] has loaded.
@@ -62,6 +77,20 @@ pub(super) fn release() {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bare_name_gets_its_module() {
+        for (name, file, expected) in [
+            ("{async_fn#0}", "/build/storage/src/seal/sealer.rs", "storage::seal::sealer::{async_fn#0}"),
+            ("grow<alloc::alloc::Global>", "/rustc/1a/library/alloc/src/raw_vec/mod.rs", "alloc::raw_vec::grow"),
+            ("poll<T>", "/registry/src/index/futures-util-0.3.34/src/lib.rs", "futures_util::poll"),
+            ("pharos_wal::writer::sync", "/build/cluster/wal/src/writer.rs", "pharos_wal::writer::sync"),
+            ("<T as Clone>::clone", "/build/storage/src/index.rs", "<T as Clone>::clone"),
+            ("do_rallocx", "/build/src/jemalloc.c", "do_rallocx"),
+        ] {
+            assert_eq!(with_module(name.to_owned(), file), expected);
+        }
+    }
 
     #[test]
     fn only_code_is_a_mapping() {

@@ -16,8 +16,6 @@ pub(super) struct Profile {
     pub functions: Vec<Function>,
     #[prost(string, repeated, tag = "6")]
     pub strings: Vec<String>,
-    #[prost(int64, tag = "7")]
-    pub drop_frames: i64,
     #[prost(int64, tag = "9")]
     pub time_ns: i64,
     #[prost(int64, tag = "10")]

@@ -35,8 +35,9 @@ mod cache;
 pub(crate) use cache::MatchingFiles;
 pub use cache::{FILE_CACHE_BYTES_MAX, FileCache};
 
+mod excerpt;
 mod page_cache;
-pub(crate) use page_cache::PageCache;
+pub(crate) use page_cache::{Derived, PageCache};
 
 mod rebuild;
 pub(crate) use rebuild::{index_of, rebuild_index};

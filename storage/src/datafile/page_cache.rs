@@ -5,15 +5,15 @@
 //!
 //! Invariant: pages and excerpts never evict condensed rows, on which the cost of rules depends.
 
-use std::any::Any;
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntGauge};
 
+use super::excerpt::Excerpt;
 use super::page::DecompressedPage;
-use super::page::values::Values;
+use super::page::values::{AnyValues, Values};
 use crate::disk_cache::{Piece, Policy, allocated};
 use crate::lru::Lru;
 use crate::metrics::StorageMetrics;
@@ -21,12 +21,31 @@ use crate::read::CondensedRow;
 
 /// A [`DecompressedPage`] of any column. Each reader takes a clone, which shares the bytes but has its own position.
 #[derive(Clone, Debug)]
-pub(super) struct CachedPage(Arc<dyn Any + Send + Sync>);
+pub(super) struct CachedPage(Arc<DecompressedPage<AnyValues>>);
 
 impl CachedPage {
-    pub(super) fn open<V: Values>(&self) -> Option<DecompressedPage<V>> {
-        self.0.downcast_ref().cloned()
+    fn new<V: Values>(page: DecompressedPage<V>) -> Self {
+        Self(Arc::new(DecompressedPage { rows: page.rows, values: page.values.into() }))
     }
+
+    /// Returns `None` if the page has another encoding.
+    pub(super) fn open<V: Values>(&self) -> Option<DecompressedPage<V>> {
+        let values = self.0.values.clone().try_into().ok()?;
+        Some(DecompressedPage { rows: Arc::clone(&self.0.rows), values })
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Entry {
+    Page(CachedPage),
+    Excerpt(Arc<Excerpt>),
+}
+
+/// The kinds of cached data that are computed from a file. Their keys never collide.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Derived {
+    Excerpt,
+    CondensedRows,
 }
 
 /// The recently used pages of all partitions. A key includes the checksum of its file, so no page becomes stale.
@@ -48,7 +67,7 @@ struct State {
     /// Divides the room that the condensed rows leave.
     policy: Policy,
     /// The pages and the excerpts.
-    pages: HashMap<Piece, CachedPage>,
+    pages: HashMap<Piece, Entry>,
     condensed: Lru<Piece, CondensedRows>,
 }
 
@@ -65,9 +84,13 @@ struct CondensedRows {
 }
 
 impl State {
+    fn get(&mut self, piece: Piece) -> Option<Entry> {
+        self.policy.touch(piece).and_then(|_| self.pages.get(&piece).cloned())
+    }
+
     /// Adds a page or an excerpt, and evicts those that no longer fit.
-    fn insert(&mut self, piece: Piece, page: CachedPage, bytes: usize) {
-        self.pages.insert(piece, page);
+    fn insert(&mut self, piece: Piece, entry: Entry, bytes: usize) {
+        self.pages.insert(piece, entry);
         // The policy would report a piece whose size has changed as evicted.
         self.policy.remove(piece);
         for (evicted, _) in self.policy.insert(piece, bytes as u64) {
@@ -100,10 +123,12 @@ impl PageCache {
     }
 
     pub(super) fn get(&self, piece: Piece) -> Option<CachedPage> {
-        let mut state = self.state.lock();
-        let page = state.policy.touch(piece).and_then(|_| state.pages.get(&piece).cloned());
-        if page.is_some() { &self.hits } else { &self.misses }.inc();
-        page
+        let Some(Entry::Page(page)) = self.state.lock().get(piece) else {
+            self.misses.inc();
+            return None;
+        };
+        self.hits.inc();
+        Some(page)
     }
 
     /// Returns whether there is room for a piece, or it has been offered before.
@@ -119,21 +144,23 @@ impl PageCache {
             return;
         }
         let mut state = self.state.lock();
-        state.insert(piece, CachedPage(Arc::new(page.clone())), page.memory_bytes());
+        state.insert(piece, Entry::Page(CachedPage::new(page.clone())), page.memory_bytes());
         self.bytes.set(state.bytes() as i64);
     }
 
-    pub(super) fn excerpt<T: Any + Send + Sync>(&self, piece: Piece) -> Option<Arc<T>> {
-        let mut state = self.state.lock();
-        let excerpt = state.policy.touch(piece).and_then(|_| Arc::clone(&state.pages.get(&piece)?.0).downcast().ok());
-        if excerpt.is_some() { &self.excerpt_hits } else { &self.excerpt_misses }.inc();
-        excerpt
+    pub(super) fn excerpt(&self, piece: Piece) -> Option<Arc<Excerpt>> {
+        let Some(Entry::Excerpt(excerpt)) = self.state.lock().get(piece) else {
+            self.excerpt_misses.inc();
+            return None;
+        };
+        self.excerpt_hits.inc();
+        Some(excerpt)
     }
 
     /// Keeps an excerpt even if the cache is full, because it saves more work than a page of its size does.
-    pub(super) fn keep_excerpt<T: Any + Send + Sync>(&self, piece: Piece, bytes: usize, excerpt: T) {
+    pub(super) fn keep_excerpt(&self, piece: Piece, bytes: usize, excerpt: Excerpt) {
         let mut state = self.state.lock();
-        state.insert(piece, CachedPage(Arc::new(excerpt)), bytes);
+        state.insert(piece, Entry::Excerpt(Arc::new(excerpt)), bytes);
         self.bytes.set(state.bytes() as i64);
     }
 
@@ -224,7 +251,7 @@ mod tests {
         let metrics = TestNode::new().metrics.clone();
         let cache = PageCache::new(64 << 10, &metrics);
         let piece = |file| Piece { file: FileId(file), offset: Some(0) };
-        let flood = || (1..100).for_each(|file| cache.keep_excerpt(piece(file), 4096, ()));
+        let flood = || (1..100).for_each(|file| cache.keep_excerpt(piece(file), 4096, Excerpt::default()));
         flood();
         cache.offer_condensed(piece(0), 7, CondensedRow::default());
         assert_eq!(metrics.page_cache_bytes.get(), 64 << 10);

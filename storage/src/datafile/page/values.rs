@@ -8,7 +8,7 @@ use parquet::errors::{ParquetError, Result};
 use pharos_model::binary::{Reader, unzigzag};
 
 /// The values of a page in one Parquet encoding.
-pub(crate) trait Values: Clone + Send + Sync + 'static {
+pub(crate) trait Values: Clone + Into<AnyValues> + TryFrom<AnyValues> {
     type Value;
     /// Opens `bytes`, which encode `len` values.
     fn open(bytes: Bytes, len: usize) -> Result<Self>;
@@ -21,6 +21,33 @@ pub(crate) trait Values: Clone + Send + Sync + 'static {
 
     fn memory_bytes(&self) -> usize;
 }
+
+/// Declares [`AnyValues`], with a variant for each of the given types.
+macro_rules! any_values {
+    ($($encoding:ident),*) => {
+        /// The values of a page in any of the encodings.
+        #[derive(Clone, Debug)]
+        pub(crate) enum AnyValues {
+            $($encoding($encoding)),*
+        }
+
+        $(impl From<$encoding> for AnyValues {
+            fn from(values: $encoding) -> Self {
+                Self::$encoding(values)
+            }
+        }
+
+        impl TryFrom<AnyValues> for $encoding {
+            type Error = ();
+
+            fn try_from(values: AnyValues) -> Result<Self, ()> {
+                if let AnyValues::$encoding(values) = values { Ok(values) } else { Err(()) }
+            }
+        })*
+    };
+}
+
+any_values!(ByteStreamSplit, Plain, DeltaBinaryPacked, DeltaLengthByteArray);
 
 fn damaged(what: &str) -> ParquetError {
     ParquetError::General(format!("damaged {what}"))

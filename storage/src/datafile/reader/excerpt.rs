@@ -5,36 +5,21 @@
 //!
 //! Invariant: an excerpt has what the file has. Tombstones and overlapping files apply to its rows as to any others.
 
-use std::ops::Range;
 use std::sync::Arc;
 
-use hashbrown::HashMap;
-use pharos_model::{TimeRange, TimestampMs};
+use pharos_model::TimeRange;
 
-use super::super::page_cache::PageCache;
+use super::super::excerpt::Excerpt;
+use super::super::page_cache::{Derived, PageCache};
 use super::super::schema::SampleColumn;
 use super::RowReader;
 use crate::disk_cache::Piece;
 use crate::read::{RESOLUTIONS_MS, SampleColumns};
-use crate::start_timestamps;
 
 /// Rows with more samples take longer to decode than their pages take to open.
 const SAMPLES_MAX: usize = 8_192;
 /// The pages must have this many times as many rows as the excerpt.
 const PAGE_ROWS_PER_ROW_MIN: usize = 8;
-/// Sets the keys of excerpts apart from those of condensed rows, which never begin with a negative number.
-const KEY_TAG: i64 = -1;
-
-/// The floats of some rows of a file.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Excerpt {
-    /// The place of each row in the columns below.
-    rows: HashMap<u32, Range<u32>>,
-    ts: Vec<TimestampMs>,
-    values: Vec<f64>,
-    /// Empty unless the rows have aggregates.
-    left_out: Vec<i64>,
-}
 
 #[derive(Debug, Default)]
 pub(super) enum ExcerptUse {
@@ -55,7 +40,7 @@ impl RowReader {
         }
         let piece = self.excerpt_piece(rows, range);
         let spans_file = range.contains(self.file.index().min_ts) && range.contains(self.file.index().max_ts);
-        self.excerpt = match cache.excerpt::<Excerpt>(piece) {
+        self.excerpt = match cache.excerpt(piece) {
             Some(excerpt) => ExcerptUse::Cached(excerpt),
             None => ExcerptUse::Recording {
                 excerpt: Box::default(),
@@ -97,8 +82,11 @@ impl RowReader {
         let index = self.file.index();
         // The first window of a downsampled file begins before the first sample that the file stores.
         let first_ms = index.min_ts.saturating_sub(RESOLUTIONS_MS[RESOLUTIONS_MS.len() - 1]);
-        let key = [KEY_TAG, self.aggregate_key(), range.start_ms.max(first_ms), range.end_ms.min(index.max_ts)];
-        self.file.derived_piece(&Vec::from_iter(key.into_iter().chain(rows.iter().copied().map(i64::from))))
+        let key = [self.aggregate_key(), range.start_ms.max(first_ms), range.end_ms.min(index.max_ts)];
+        self.file.derived_piece(
+            Derived::Excerpt,
+            &Vec::from_iter(key.into_iter().chain(rows.iter().copied().map(i64::from))),
+        )
     }
 }
 
@@ -107,12 +95,12 @@ impl ExcerptUse {
     pub(super) fn record(&mut self, row: u32, out: &SampleColumns, start: usize) {
         let Self::Recording { excerpt, rows, piece, spans_file, cache } = self else { return };
         // The sizes of partly read rows were only estimated.
-        if excerpt.ts.len() + out.ts.len() - start > 2 * SAMPLES_MAX {
+        if excerpt.samples() + out.ts.len() - start > 2 * SAMPLES_MAX {
             *self = Self::None;
             return;
         }
         excerpt.push(row, out, start);
-        if excerpt.rows.len() == *rows {
+        if excerpt.rows() == *rows {
             // A clone has no spare capacity.
             let excerpt = Excerpt::clone(excerpt);
             // A range that cuts through the file has usually moved on by the next query.
@@ -129,31 +117,5 @@ impl ExcerptUse {
             Self::None | Self::Cached(_) => 0,
             Self::Recording { excerpt, .. } => excerpt.memory_bytes(),
         }
-    }
-}
-
-impl Excerpt {
-    /// Appends the floats of a row to `out`.
-    pub(super) fn read(&self, row: u32, out: &mut SampleColumns) -> Result<(), String> {
-        let span = self.rows.get(&row).ok_or_else(|| format!("row {row} was not selected"))?;
-        let span = span.start as usize..span.end as usize;
-        start_timestamps::append(&mut out.left_out, out.ts.len(), self.left_out.get(span.clone()).unwrap_or_default());
-        out.ts.extend_from_slice(&self.ts[span.clone()]);
-        out.values.extend_from_slice(&self.values[span]);
-        Ok(())
-    }
-
-    fn push(&mut self, row: u32, from: &SampleColumns, start: usize) {
-        let before = self.ts.len();
-        self.ts.extend_from_slice(&from.ts[start..]);
-        self.values.extend_from_slice(&from.values[start..]);
-        start_timestamps::append(&mut self.left_out, before, from.left_out.get(start..).unwrap_or_default());
-        start_timestamps::complete(&mut self.left_out, self.ts.len());
-        self.rows.insert(row, before as u32..self.ts.len() as u32);
-    }
-
-    fn memory_bytes(&self) -> usize {
-        let values = self.ts.capacity() + self.values.capacity() + self.left_out.capacity();
-        self.rows.allocation_size() + values * size_of::<f64>()
     }
 }

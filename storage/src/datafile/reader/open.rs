@@ -7,6 +7,7 @@ use tracing::warn;
 
 use super::super::identity::FileIdentity;
 use super::super::index::{Index, SharedTables};
+use super::super::page_cache::Derived;
 use super::super::rebuild::rebuild_index;
 use super::super::schema::SampleColumn;
 use crate::disk_cache::{DiskCache, FileId, Piece};
@@ -83,8 +84,8 @@ impl DataFile {
     }
 
     /// Returns the cache key of something that was computed from this file with the given parameters.
-    pub(crate) fn derived_piece(&self, parameters: &[i64]) -> Piece {
-        Piece { file: self.id.derive(parameters), offset: Some(0) }
+    pub(crate) fn derived_piece(&self, kind: Derived, parameters: &[i64]) -> Piece {
+        Piece { file: self.id.derive(parameters), offset: Some(kind as u64) }
     }
 
     /// Returns the memory usage in bytes.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use pharos_model::{BlockSpan, TimeRange};
 
 use super::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection, head_samples};
-use crate::datafile::{PageCache, RowReader};
+use crate::datafile::{Derived, PageCache, RowReader};
 use crate::disk_cache::Piece;
 use crate::read::{CondensedRow, Condensing, ReadError, SampleColumns, run_blocking};
 use crate::select::assemble::Assembly;
@@ -71,7 +71,7 @@ impl CondensedFile {
         let condensing = Condensing { middle, ..condensing };
         let preserved = condensing.preserved as i64;
         let variant = [preserved, reader.aggregate_key(), middle.start_ms, middle.end_ms, kept.start_ms, kept.end_ms];
-        Some(Self { condensing, kept, piece: selected.file.derived_piece(&variant) })
+        Some(Self { condensing, kept, piece: selected.file.derived_piece(Derived::CondensedRows, &variant) })
     }
 
     fn suits(&self, selected: &SelectedFile, row: u32) -> bool {

@@ -4,7 +4,6 @@
 //! requests, and a disconnect of its client would go unnoticed. For the same reason, rules do not share their
 //! threads with requests.
 
-use std::cell::Cell;
 use std::io;
 use std::sync::Once;
 
@@ -14,25 +13,6 @@ use tokio::runtime::{Builder, Handle};
 use tracing::warn;
 
 use crate::owned_runtime::OwnedRuntime;
-
-thread_local! {
-    static CLASS: Cell<ThreadClass> = const { Cell::new(ThreadClass::Requests) };
-}
-
-/// The queries that a thread runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ThreadClass {
-    Requests,
-    Rules,
-    Background,
-}
-
-impl ThreadClass {
-    /// Returns the class of the calling thread. Work that it sends to other nodes should keep that class.
-    pub(crate) fn current() -> Self {
-        CLASS.get()
-    }
-}
 
 /// Owns the [`QueryRuntimes`] and the runtime of rule groups, each of which has one thread per core.
 #[derive(Debug)]
@@ -49,10 +29,10 @@ impl QueryThreads {
             OwnedRuntime::start_on(host, Builder::new_multi_thread().thread_name(name).on_thread_start(on_start))
         };
         Ok(Self {
-            requests: start("query", || CLASS.set(ThreadClass::Requests))?,
-            rules: start("query-rules", || CLASS.set(ThreadClass::Rules))?,
+            requests: start("query", || ())?,
+            rules: start("query-rules", || ())?,
             background: start("query-background", lower_priority)?,
-            rule_groups: start("rule-groups", || CLASS.set(ThreadClass::Rules))?,
+            rule_groups: start("rule-groups", || ())?,
         })
     }
 
@@ -73,7 +53,6 @@ impl QueryThreads {
 
 fn lower_priority() {
     static WARNED: Once = Once::new();
-    CLASS.set(ThreadClass::Background);
     if let Err(error) = schedule_when_idle() {
         WARNED.call_once(
             || warn!(%error, "cannot set SCHED_IDLE, so the queries of busy tenants keep their CPU priority"),
@@ -100,13 +79,13 @@ mod tests {
             let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
             // The scheduling policy is the 39th field after the thread's name.
             let policy = stat.rsplit(')').next().unwrap().split_whitespace().nth(38).unwrap();
-            (ThreadClass::current(), policy.parse::<i32>().unwrap())
+            policy.parse::<i32>().unwrap()
         };
-        let normal = priority().1;
+        let normal = priority();
         let threads = QueryThreads::start(&pharos_replica::host::RealHost).unwrap();
         let on = async |runtime: Handle| runtime.spawn(async move { priority() }).await.unwrap();
-        assert_eq!(on(threads.runtimes().background).await, (ThreadClass::Background, libc::SCHED_IDLE));
-        assert_eq!(on(threads.runtimes().rules).await, (ThreadClass::Rules, normal));
-        assert_eq!(on(threads.runtimes().requests).await, (ThreadClass::Requests, normal));
+        assert_eq!(on(threads.runtimes().background).await, libc::SCHED_IDLE);
+        assert_eq!(on(threads.runtimes().rules).await, normal);
+        assert_eq!(on(threads.runtimes().requests).await, normal);
     }
 }

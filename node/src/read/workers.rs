@@ -10,6 +10,7 @@ use pharos_cluster::meta::{NodeSpec, Topology};
 use pharos_cluster::node::RaftNode;
 use pharos_model::partition::NoReplica;
 use pharos_model::{Feature, NodeId, PartitionId, TenantId};
+use pharos_query::Priority;
 use pharos_query::QueryError;
 use pharos_query::distributed::{
     ByteStream, Channels, InProcess, LocalAndRemote, Placement, PlacementSnapshot, Remote, Transport, Worker, WorkerId,
@@ -22,8 +23,6 @@ use pharos_replica::{peer_request, raw_message};
 use pharos_rpc::peers::Peers;
 use pharos_watch::Latest;
 use twox_hash::XxHash64;
-
-use crate::query_threads::ThreadClass;
 
 /// Returns the query worker id of a node.
 pub(crate) fn worker_of(node: NodeId) -> WorkerId {
@@ -157,13 +156,13 @@ impl Transport for PeerTransport {
         response.map(|Raw(bytes)| Vec::from(bytes)).map_err(|error| error.to_string())
     }
 
-    async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+    async fn stream(&self, worker: &WorkerId, priority: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
         let node = known(worker)?;
-        let pieces = match ThreadClass::current() {
-            ThreadClass::Rules if self.cluster.supports(Feature::SingleRequestFragments) => {
+        let pieces = match priority {
+            Priority::Rule if self.cluster.supports(Feature::SingleRequestFragments) => {
                 client::open_download(&*self.peers, node, &RuleFragmentRequest(request.into())).await
             }
-            ThreadClass::Background if self.cluster.supports(Feature::BackgroundFragments) => {
+            Priority::Background if self.cluster.supports(Feature::BackgroundFragments) => {
                 client::open_download(&*self.peers, node, &BackgroundFragmentRequest(request.into())).await
             }
             _ => client::open_download(&*self.peers, node, &FragmentRequest(request.into())).await,

@@ -20,6 +20,7 @@ use super::transport::Transport;
 use crate::error::QueryError;
 use crate::exec::{QueryContext, ReadId};
 use crate::placement::WorkerId;
+use crate::priority::Priority;
 use crate::wire::wire_struct;
 
 /// The batches that a worker sends for a fragment, of which the last is the trailer.
@@ -31,7 +32,7 @@ pub trait Channels: fmt::Debug + Send + Sync {
     /// Runs a fragment on a worker. Dropping the stream cancels it.
     async fn run(&self, worker: &WorkerId, fragment: PlannedFragment) -> Result<FragmentBatches>;
     /// Runs the small fragments of a bundle on a worker. Dropping the future cancels them.
-    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> Result<BundleResponse>;
+    async fn run_bundle(&self, worker: &WorkerId, priority: Priority, bundle: Bundle) -> Result<BundleResponse>;
     /// Sends a request other than a plan fragment to the worker's [`super::Worker::respond`] and returns the response.
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>>;
     /// Returns the transport to workers in other processes, if there are any. Scans of SQL tables use it directly.

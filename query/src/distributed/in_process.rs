@@ -14,6 +14,7 @@ use super::worker::Worker;
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::placement::WorkerId;
+use crate::priority::Priority;
 
 /// The workers in this process: the node's own worker, or those of a test.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +40,7 @@ impl Channels for InProcess {
         Ok(self.worker(worker)?.run(&fragment.into_request()?)?.boxed())
     }
 
-    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> Result<BundleResponse> {
+    async fn run_bundle(&self, worker: &WorkerId, _: Priority, bundle: Bundle) -> Result<BundleResponse> {
         Ok(self.worker(worker)?.run_bundle(bundle, None).await)
     }
 
@@ -67,8 +68,8 @@ impl Channels for LocalAndRemote {
         self.to(worker).run(worker, fragment).await
     }
 
-    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> Result<BundleResponse> {
-        self.to(worker).run_bundle(worker, bundle).await
+    async fn run_bundle(&self, worker: &WorkerId, priority: Priority, bundle: Bundle) -> Result<BundleResponse> {
+        self.to(worker).run_bundle(worker, priority, bundle).await
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {

@@ -167,7 +167,11 @@ impl Prefetch {
     async fn send(&self, worker: WorkerId, bundle: Bundle) -> Result<BundleResults, QueryError> {
         let fragments = bundle.fragments.len();
         let is_tracking = bundle.tracking.is_some();
-        let response = self.channels.run_bundle(&worker, bundle).await.map_err(|error| error_of(&worker, &error))?;
+        let response = self
+            .channels
+            .run_bundle(&worker, self.query.priority, bundle)
+            .await
+            .map_err(|error| error_of(&worker, &error))?;
         let results = response.0.map_err(|failure| failure.of(&worker))?;
 
         let fits = results.batches.len() == fragments && results.changes.is_some() == is_tracking;

@@ -30,7 +30,9 @@ use super::transport::{ByteStream, Transport, transport_error};
 use super::worker::Worker;
 use crate::batch::frames::{self, Framing};
 use crate::error::{QueryError, Shed};
+use crate::exec::QueryContext;
 use crate::placement::WorkerId;
+use crate::priority::Priority;
 use crate::wire::WireFormat;
 
 /// Channels to the workers that a transport can reach.
@@ -40,16 +42,18 @@ pub struct Remote(pub Arc<dyn Transport>);
 #[async_trait]
 impl Channels for Remote {
     async fn run(&self, worker: &WorkerId, fragment: PlannedFragment) -> Result<FragmentBatches> {
+        let priority = QueryContext::of(&fragment.task)?.priority;
         if !self.supports(Feature::SingleRequestFragments) {
-            return two_requests::run(&*self.0, worker, fragment).await;
+            return two_requests::run(&*self.0, worker, priority, fragment).await;
         }
         let request = Request::Run(fragment.into_request()?);
-        let pieces = self.0.stream(worker, request.to_bytes()).await.map_err(transport_error)?;
+        let pieces = self.0.stream(worker, priority, request.to_bytes()).await.map_err(transport_error)?;
         Ok(frames::read(pieces, Framing::Compressed).boxed())
     }
 
-    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> Result<BundleResponse> {
-        let pieces = self.0.stream(worker, Request::Bundle(bundle).to_bytes()).await.map_err(transport_error)?;
+    async fn run_bundle(&self, worker: &WorkerId, priority: Priority, bundle: Bundle) -> Result<BundleResponse> {
+        let pieces =
+            self.0.stream(worker, priority, Request::Bundle(bundle).to_bytes()).await.map_err(transport_error)?;
         bundles::read(pieces).await
     }
 

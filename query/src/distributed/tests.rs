@@ -32,6 +32,7 @@ use crate::functions::Grid;
 use crate::lower::{Settings, lower};
 use crate::memory_source::MemorySource;
 use crate::plan::{Op, Plan, Query, passes};
+use crate::priority::Priority;
 use crate::read_unit::tests::unit;
 use crate::session::Session;
 use crate::source::{
@@ -519,8 +520,13 @@ impl Channels for Watched {
         Ok(futures::stream::unfold(both, next).boxed())
     }
 
-    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> datafusion::common::Result<BundleResponse> {
-        self.inner.run_bundle(worker, bundle).await
+    async fn run_bundle(
+        &self,
+        worker: &WorkerId,
+        priority: Priority,
+        bundle: Bundle,
+    ) -> datafusion::common::Result<BundleResponse> {
+        self.inner.run_bundle(worker, priority, bundle).await
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> datafusion::common::Result<Vec<u8>> {

@@ -9,6 +9,7 @@ use futures::stream::BoxStream;
 
 use crate::error::{QueryError, fail};
 use crate::placement::WorkerId;
+use crate::priority::Priority;
 
 /// A stream of byte chunks. An error gives the reason why the stream ended.
 pub type ByteStream = BoxStream<'static, Result<Bytes, String>>;
@@ -22,7 +23,7 @@ pub trait Transport: fmt::Debug + Send + Sync {
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String>;
     /// Sends a request to [`super::Worker::serve`] and returns the response chunks in order. Dropping the stream also drops it
     /// on the worker.
-    async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String>;
+    async fn stream(&self, worker: &WorkerId, priority: Priority, request: Vec<u8>) -> Result<ByteStream, String>;
 }
 
 pub(super) fn transport_error(reason: String) -> DataFusionError {

@@ -14,6 +14,7 @@ use super::tenant_load::Counted;
 use super::{Engine, QueryOptions, Times};
 use crate::error::QueryError;
 use crate::exec::context::PHASE_QUEUE;
+use crate::priority::Priority;
 
 impl Engine {
     /// Registers a query. Also returns its options, adjusted to its step and its source.
@@ -119,6 +120,19 @@ pub(super) struct RegisteredQuery {
     /// Whether it was started again because its tenant became busy.
     pub is_demoted: AtomicBool,
     _counted: RunningQuery,
+}
+
+impl RegisteredQuery {
+    /// Returns the priority with which the query has got its permit.
+    pub(super) fn priority(&self) -> Priority {
+        if self.is_background.load(Ordering::Relaxed) {
+            Priority::Background
+        } else if self.class == Class::Rule {
+            Priority::Rule
+        } else {
+            Priority::Request
+        }
+    }
 }
 
 /// A query's concurrency slot, released on drop.

@@ -159,6 +159,7 @@ impl QueryRun<'_> {
             query.restrict(scope.clone());
         }
 
+        query.priority = self.registered.priority();
         query.type_and_unit_labels = engine.options.type_and_unit_labels;
         query.use_start_timestamps = engine.options.use_start_timestamps;
         query.resolution = self.options.resolution;

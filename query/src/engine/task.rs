@@ -5,19 +5,18 @@
 //! ([`crate::exec::QueryContext::cancel_on_drop`]) wherever it checks the query's deadline.
 
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 
 use datafusion::physical_plan::ExecutionPlan;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use super::gate::Class;
 use super::{Engine, RegisteredQuery};
 use crate::error::QueryError;
 use crate::exec::context::PHASE_EVALUATION;
 use crate::exec::inline;
 use crate::exec::operator_exec::OperatorExec;
+use crate::priority::Priority;
 
 /// What a plan on the caller's thread takes of the 128 units after which tokio makes a task yield.
 const INLINE_BUDGET_UNITS: usize = 48;
@@ -44,12 +43,10 @@ impl Engine {
     /// Returns the runtime for a query that has its permit.
     pub(super) fn threads_of(&self, query: &RegisteredQuery) -> Option<&Handle> {
         let runtimes = self.runtimes.as_ref()?;
-        Some(if query.is_background.load(Ordering::Relaxed) {
-            &runtimes.background
-        } else if query.class == Class::Rule {
-            &runtimes.rules
-        } else {
-            &runtimes.requests
+        Some(match query.priority() {
+            Priority::Rule => &runtimes.rules,
+            Priority::Request => &runtimes.requests,
+            Priority::Background => &runtimes.background,
         })
     }
 
@@ -61,7 +58,7 @@ impl Engine {
         work: impl Future<Output = Result<T, QueryError>> + Send + 'static,
     ) -> Result<T, QueryError> {
         let mut work = Box::pin(work);
-        let is_background = query.is_background.load(Ordering::Relaxed);
+        let is_background = query.priority() == Priority::Background;
         let done = if is_background { None } else { self.start_inline(query, plan, work.as_mut()) };
         let Some(done) = done else {
             return on_task(self.threads_of(query), work).await;

@@ -27,6 +27,7 @@ use crate::fetch_limits::{FetchCounter, Fetched};
 use crate::functions::Grid;
 use crate::memory::{QueryPool, ResultMemory};
 use crate::placement::PlacementSnapshot;
+use crate::priority::Priority;
 use crate::resolution::Resolution;
 use crate::source::{ScopedSource, Selection, SeriesSource};
 use crate::value::Series;
@@ -63,6 +64,8 @@ pub struct QueryContext {
     pub(crate) fetch_counter: FetchCounter,
     pub annotations: Annotations,
     pub limits: Limits,
+    /// The priority of the fragments that this node sends to workers.
+    pub priority: Priority,
     pub type_and_unit_labels: bool,
     /// Whether counter functions use start timestamps.
     pub use_start_timestamps: bool,
@@ -131,6 +134,7 @@ impl QueryContext {
             fetch_counter: FetchCounter::default(),
             annotations: Annotations::default(),
             limits,
+            priority: Priority::Request,
             type_and_unit_labels: false,
             use_start_timestamps: false,
             resolution: Resolution::default(),

@@ -21,6 +21,7 @@ use crate::distributed::{
 use crate::engine::{Engine, EngineOptions};
 use crate::error::QueryError;
 use crate::memory_source::MemorySource;
+use crate::priority::Priority;
 use crate::source::SeriesSource;
 
 const WORKERS: usize = 3;
@@ -135,9 +136,9 @@ impl Channels for Cluster {
         Ok(batches.map(move |batch| cluster.sent(&worker, batch)).boxed())
     }
 
-    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> Result<BundleResponse> {
+    async fn run_bundle(&self, worker: &WorkerId, priority: Priority, bundle: Bundle) -> Result<BundleResponse> {
         self.check(worker)?;
-        let response = self.transport_to(worker).run_bundle(worker, bundle).await;
+        let response = self.transport_to(worker).run_bundle(worker, priority, bundle).await;
         self.sent(worker, response)
     }
 
@@ -161,7 +162,7 @@ impl Transport for Wires {
         Ok(self.0[worker].respond(&request).await)
     }
 
-    async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+    async fn stream(&self, worker: &WorkerId, _: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
         let pieces = self.0[worker].serve(&request).await?;
         // Split the chunks and drop empty ones, as a real transport may.
         let cut = |piece: Result<Bytes, String>| match piece {

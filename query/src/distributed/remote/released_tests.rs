@@ -19,6 +19,7 @@ use crate::distributed::{FixedPlacement, WorkerId};
 use crate::engine::{Engine, EngineOptions, ExplainRequest, ExplainTimes, QueryOptions, QueryRange};
 use crate::exec::ReadId;
 use crate::memory_source::{MemorySample, MemorySource};
+use crate::priority::Priority;
 use crate::source::Revision;
 use crate::testing::SplitSource;
 use crate::value::Value;
@@ -178,7 +179,7 @@ impl Transport for Recording {
         Ok(response)
     }
 
-    async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+    async fn stream(&self, worker: &WorkerId, _: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
         let at = purpose(&request);
         let streams = self.instead.iter().filter(|(request, _)| Request::from_bytes(request).is_ok());
         let recorded = streams.map(|(request, _)| request).find(|request| purpose(request) == at);
@@ -215,7 +216,7 @@ impl Transport for Replaying {
         Ok(recorded.unwrap_or_else(|| panic!("a question that was not asked before: {request:?}")).1.clone())
     }
 
-    async fn stream(&self, _: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+    async fn stream(&self, _: &WorkerId, _: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
         let at = purpose(&request);
         let mut streams = self.exchanges.iter().filter(|(request, _)| Request::from_bytes(request).is_ok());
         let (recorded, response) =

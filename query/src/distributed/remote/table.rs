@@ -64,7 +64,7 @@ pub(crate) async fn scan_on_worker(
         scan: scan.clone(),
         units: share.units.to_vec(),
     });
-    let pieces = transport.stream(&share.worker, request.to_bytes()).await.map_err(lost)?;
+    let pieces = transport.stream(&share.worker, query.priority, request.to_bytes()).await.map_err(lost)?;
 
     let mut batches = pin!(frames::read(pieces, Framing::Plain));
     while let Some(batch) = batches.try_next().await.map_err(|error| lost(error.to_string()))? {

@@ -15,6 +15,7 @@ use crate::distributed::channel::{FragmentBatches, PlannedFragment};
 use crate::distributed::transport::{ByteStream, Transport, transport_error};
 use crate::distributed::worker::Worker;
 use crate::placement::WorkerId;
+use crate::priority::Priority;
 use crate::wire::WireFormat;
 
 /// The response that confirms that a plan was accepted.
@@ -23,15 +24,16 @@ const ACCEPTED: &[u8] = b"1";
 pub(super) async fn run(
     transport: &dyn Transport,
     worker: &WorkerId,
+    priority: Priority,
     fragment: PlannedFragment,
 ) -> Result<FragmentBatches> {
     let task = Request::Task(TaskRequest::new(fragment.request.task_key));
     let plan = Request::Plan(PlanRequest::new(&fragment.headers, fragment.request, &fragment.task)?);
-    let mut plan_stream = transport.stream(worker, plan.to_bytes()).await.map_err(transport_error)?;
+    let mut plan_stream = transport.stream(worker, priority, plan.to_bytes()).await.map_err(transport_error)?;
     if plan_stream.try_next().await.map_err(transport_error)?.is_none() {
         return exec_err!("the worker did not acknowledge the plan");
     }
-    let pieces = transport.stream(worker, task.to_bytes()).await.map_err(transport_error)?;
+    let pieces = transport.stream(worker, priority, task.to_bytes()).await.map_err(transport_error)?;
     let batches = frames::read(pieces, Framing::Plain).inspect(move |_| {
         let _kept_open = &plan_stream;
     });

@@ -6,6 +6,8 @@ use parking_lot::Mutex;
 use pharos_model::Schedule;
 
 use super::*;
+use crate::engine::QueryOrigin;
+use crate::priority::Priority;
 use crate::source::Local;
 use crate::testing::SplitSource;
 use crate::testing::stores::Stores;
@@ -17,6 +19,8 @@ const RANGE: QueryRange = QueryRange { start_ms: 0, end_ms: 100_000, step: Durat
 struct Counted {
     workers: BTreeMap<WorkerId, Worker>,
     requests: Mutex<BTreeMap<WorkerId, usize>>,
+    /// The priority of each stream.
+    priorities: Mutex<Vec<Priority>>,
 }
 
 impl Counted {
@@ -42,7 +46,8 @@ impl Transport for Counted {
         Ok(self.receive(id).respond(&request).await)
     }
 
-    async fn stream(&self, id: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+    async fn stream(&self, id: &WorkerId, priority: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
+        self.priorities.lock().push(priority);
         self.receive(id).serve_unless_overloaded(&request).await
     }
 }
@@ -52,7 +57,7 @@ fn over(source: Arc<dyn SeriesSource>) -> (Engine, Arc<Counted>) {
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(10_000_000));
     let ids = ["a", "b", "c"].map(worker);
     let workers = ids.iter().map(|id| (id.clone(), Worker::new(Arc::clone(&source), Arc::clone(&clock), 0))).collect();
-    let counted = Arc::new(Counted { workers, requests: Mutex::default() });
+    let counted = Arc::new(Counted { workers, requests: Mutex::default(), priorities: Mutex::default() });
 
     let replicas = (0..6).map(|partition| vec![ids[partition % 3].clone()]).collect();
     let placement = Arc::new(FixedPlacement { replicas, local_worker: None });
@@ -110,6 +115,16 @@ async fn a_large_fragment_gets_a_second_request_only_where_it_can_match() {
     at_once(&engine, "sum(rare)", QueryOptions::default()).await.unwrap();
     assert_eq!(counted.take(), [2, 1, 1]);
     assert_eq!(engine.metrics().declined_fragments.get(), 4);
+}
+
+#[tokio::test]
+async fn bundles_and_large_fragments_have_the_priority_of_their_query() {
+    let (engine, counted) = over(Arc::new(series(20)));
+    let rule = QueryOrigin::RuleGroup { file: "f".to_owned(), name: "g".to_owned() };
+    for (origin, expected) in [(None, Priority::Request), (Some(Arc::new(rule)), Priority::Rule)] {
+        at_once(&engine, "sum(m)", QueryOptions { origin, ..QueryOptions::default() }).await.unwrap();
+        assert_eq!(std::mem::take(&mut *counted.priorities.lock()), [expected; 6]);
+    }
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use fastrand::Rng;
 use pharos_model::Feature;
 
 use super::*;
+use crate::priority::Priority;
 
 /// `J` stands for a join.
 const CONSUMERS: &[&str] = &[
@@ -130,7 +131,7 @@ impl Transport for Nodes {
         Ok(self.worker.respond(&request).await)
     }
 
-    async fn stream(&self, _: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+    async fn stream(&self, _: &WorkerId, _: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
         self.worker.serve(&request).await
     }
 }

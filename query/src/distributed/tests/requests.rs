@@ -4,6 +4,7 @@ use pharos_model::{Feature, Schedule};
 use pharos_storage::select::PartitionReader;
 
 use super::*;
+use crate::priority::Priority;
 use crate::source::{Local, Readers};
 use crate::testing::stores::Stores;
 
@@ -45,7 +46,7 @@ impl Transport for CountedTransport {
         Ok(self.worker.respond(&request).await)
     }
 
-    async fn stream(&self, _: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+    async fn stream(&self, _: &WorkerId, _: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
         self.streams.fetch_add(1, Ordering::Relaxed);
         tokio::time::sleep(ROUND_TRIP).await;
         self.worker.serve(&request).await

@@ -8,6 +8,7 @@ use pharos_storage::record::StartTimestampMode;
 
 use super::*;
 use crate::distributed::{ByteStream, FixedPlacement, InProcess, Remote, Transport, Worker, WorkerContext, WorkerId};
+use crate::priority::Priority;
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -199,7 +200,7 @@ impl Transport for MixedCluster {
         Ok(self.0.respond(&request).await)
     }
 
-    async fn stream(&self, _: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+    async fn stream(&self, _: &WorkerId, _: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
         self.0.serve(&request).await
     }
 }

@@ -10,6 +10,7 @@ use crate::distributed::{
     Bundle, BundleResponse, Channels, FixedPlacement, FragmentBatches, InProcess, Placement, PlacementSnapshot,
     PlannedFragment, Worker, WorkerId,
 };
+use crate::priority::Priority;
 use crate::source::{
     ChangesSince, Projection, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
 };
@@ -69,9 +70,14 @@ impl Channels for Movable {
         workers.run(worker, fragment).await
     }
 
-    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> datafusion::common::Result<BundleResponse> {
+    async fn run_bundle(
+        &self,
+        worker: &WorkerId,
+        priority: Priority,
+        bundle: Bundle,
+    ) -> datafusion::common::Result<BundleResponse> {
         let workers = self.workers.lock().clone();
-        workers.run_bundle(worker, bundle).await
+        workers.run_bundle(worker, priority, bundle).await
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> datafusion::common::Result<Vec<u8>> {

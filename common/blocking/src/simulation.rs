@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
-use crate::Work;
+use crate::{Output, Work};
 
 thread_local! {
     static IS_RUNNING: Cell<bool> = const { Cell::new(false) };
@@ -34,11 +34,11 @@ pub(crate) fn is_running() -> bool {
     IS_RUNNING.get()
 }
 
-pub(crate) fn spawn<T: Send + 'static>(work: Work<T>) -> JoinHandle<T> {
+pub(crate) fn spawn(work: Work) -> JoinHandle<Output> {
     tokio::spawn(async move { work() })
 }
 
-pub(crate) fn spawn_waiting<T: Send + 'static>(work: Work<T>) -> JoinHandle<T> {
+pub(crate) fn spawn_waiting(work: Work) -> JoinHandle<Output> {
     let (resume, resumed) = channel();
     let (pause, paused) = channel();
     let runtime = Handle::current();

@@ -1,7 +1,8 @@
 //! Moves CPU-bound work off the threads that serve requests.
 
+use pharos_blocking::Task;
 use tokio::runtime::Handle;
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::JoinError;
 
 /// Runs `work` on a blocking thread. It runs to its end even if the future is dropped, and a panic is propagated.
 pub async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -16,7 +17,7 @@ pub async fn await_off_thread<T: Send + 'static, F: Future<Output = T>>(
     join(pharos_blocking::spawn_waiting(move || pharos_blocking::wait(&runtime, work()))).await
 }
 
-async fn join<T>(work: JoinHandle<T>) -> T {
+async fn join<T: 'static>(work: Task<T>) -> T {
     match work.await.map_err(JoinError::try_into_panic) {
         Ok(done) => done,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::task::JoinHandle;
+use pharos_blocking::Task;
 
 use super::ReadError;
 
@@ -64,7 +64,7 @@ pub(crate) async fn run_blocking_with_waits<T: Send + 'static>(
 type Work<T> = Box<dyn FnOnce() -> Result<T, ReadError> + Send>;
 
 async fn run<T: Send + 'static>(
-    spawn: fn(Work<T>) -> JoinHandle<Result<T, ReadError>>,
+    spawn: fn(Work<T>) -> Task<Result<T, ReadError>>,
     work: impl FnOnce(&CancelCheck) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, ReadError> {
     let caller = CancelCheck::default();

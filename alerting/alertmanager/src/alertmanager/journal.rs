@@ -5,8 +5,8 @@ use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use pharos_blocking::Task;
 use pharos_fs::{File, FileSystem, write_synced};
-use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::dispatch::Record;
@@ -37,7 +37,7 @@ pub(super) struct Journal {
     /// kept the file.
     first_bytes: u64,
     /// The write in progress. It stays here if its caller is cancelled, so that the next write can wait for it.
-    in_flight: Option<JoinHandle<io::Result<Written>>>,
+    in_flight: Option<Task<io::Result<Written>>>,
 }
 
 #[derive(Debug)]

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
+use similar::ChangeTag;
+use similar::algorithms::{Capture, Compact, Replace, myers};
 
 /// The longest search for a minimal diff. After this time the diff is still correct, but may be longer than necessary.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
@@ -30,7 +31,13 @@ impl std::fmt::Display for Line<'_> {
 pub(super) fn diff<'a>(old: &'a str, new: &'a str) -> Vec<Line<'a>> {
     let old: Vec<&str> = old.lines().collect();
     let new: Vec<&str> = new.lines().collect();
-    let operations = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(Instant::now() + SEARCH_TIME_MAX));
+
+    // The library's shortcut would compile all of its algorithms.
+    let mut capture = Compact::new(Replace::new(Capture::new()), &old, &new);
+    let deadline = Some(Instant::now() + SEARCH_TIME_MAX);
+    let Ok(()) = myers::diff_deadline(&mut capture, &old, 0..old.len(), &new, 0..new.len(), deadline);
+    let operations = capture.into_inner().into_inner().into_ops();
+
     let changes = operations.iter().flat_map(|operation| operation.iter_changes(&old, &new));
     changes
         .map(|change| match change.tag() {

@@ -406,7 +406,8 @@ impl App {
 
     /// Returns the current settings for converting OTLP metrics to series.
     pub fn otlp_settings(&self, tenant: &TenantId) -> Arc<OtlpSettings> {
-        let (shared, keys) = (OtlpSettings::clone(&self.otlp.read()), self.node.limits.of(tenant));
+        let shared = OtlpSettings::clone(&self.otlp.read());
+        let keys = self.node.limits.of(tenant);
         Arc::new(shared.overridden(|config| keys.override_otlp(config), keys.otel_native_delta_ingestion))
     }
 

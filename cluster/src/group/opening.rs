@@ -51,6 +51,7 @@ impl Group {
         let log = context.log.group(id);
         let machine = replay::replay(context, &log, start, restored).await?;
         let store = LogStore::new(log.clone()).purge_after(&machine).sync_commits_for(&machine);
+
         let alone = has_no_other_member(context, start, &store, &machine).await;
         let is_alone = alone.map_err(|reason| GroupError::Core { group: id, reason })?;
         repair_vote(context, &log, &machine, &store, start, is_alone).await?;
@@ -61,9 +62,11 @@ impl Group {
             (!is_alone).then(|| RollbackGuard::new(context.clock.monotonic(), context.times, log.last().is_some()));
         let vote = log.hard_state().vote.filter(|vote| is_alone && vote.committed && vote.node == context.node_id);
         let resumed_at = vote.zip(log.last()).map(|(vote, last)| LogId { term: vote.term, ..last });
+
         let config = Arc::new(library_config(id.0, context.times));
         let election_timeout = Duration::from_millis(config.new_rand_election_timeout::<Runtime>());
         let ticking = watch::Sender::new(true);
+
         let copies = SnapshotReceivers::default();
         let switches = Arc::new(LeaderSwitches::default());
         let notices = Arc::new(CommitNotices::default());
@@ -82,6 +85,7 @@ impl Group {
             protocol: Arc::clone(&context.protocol),
             metrics: context.metrics.clone(),
         };
+
         let raft = Raft::new(context.node_id, config, network, store, RaftStateMachineAdapter(Arc::clone(&machine)));
         let raft = context
             .ticks
@@ -106,6 +110,7 @@ impl Group {
             stop_core(&raft).await;
             return Err(error);
         }
+
         context.metrics.groups.inc();
         let (proposer, work) = Proposer::new(
             RaftHandle { raft: Opaque::new(raft.clone()), machine: Arc::clone(&machine) },
@@ -114,6 +119,7 @@ impl Group {
             context.metrics.clone(),
             Arc::clone(&context.clock),
         );
+
         let core = raft.clone();
         let worker = Mutex::new(Some(tokio::spawn(async move {
             if let Err(panic) = catch_panic(work).await {
@@ -123,6 +129,7 @@ impl Group {
                 stop_core(&core).await;
             }
         })));
+
         Ok(Self {
             id,
             node_id: context.node_id,

@@ -135,9 +135,11 @@ async fn start_once(
         RaftNode::open(dir, alone, Arc::clone(open)).await?.shutdown().await;
         dir = NodeDir::lock(Arc::clone(fs), path)?;
     }
+
     let own = dir.node_id(options.node.fresh.node)?;
     let network = Arc::new(network(own, &book, options)?);
     let groups = Arc::new(GroupService::default());
+
     // Report the cluster id from the start. If this node appeared fresh even once, another node could bootstrap the
     // cluster again.
     let cluster = OnceLock::new();
@@ -155,6 +157,7 @@ async fn start_once(
         cluster,
         node: OnceLock::new(),
     });
+
     network
         .serve(&options.listen, Arc::clone(&front) as Arc<dyn Service>, Arc::clone(&front) as Arc<dyn JoinHandler>)
         .await?;
@@ -167,6 +170,7 @@ async fn start_once(
         Some(cluster) => OwnState::Member { node: own, cluster: cluster.id.clone(), name: cluster.name.clone() },
         None => OwnState::Fresh,
     };
+
     let opened = async {
         let entry = starting.join_or_resume(&state, &mut random).await?;
         let mut node_options = starting.node_options(&entry, &groups);
@@ -180,6 +184,7 @@ async fn start_once(
         if let StartOutcome::Joined(admission) = &entry {
             dir.join(&admission.cluster)?;
         }
+
         starting.set_phase(Phase::Opening);
         let expected = match &entry {
             StartOutcome::Bootstrap => None,
@@ -191,12 +196,14 @@ async fn start_once(
             network.set_cluster_id(cluster);
             front.cluster.get_or_init(|| cluster.clone());
         }
+
         let node = RaftNode::open(dir, node_options, Arc::clone(open)).await?;
         let found = node.cluster().id.clone();
         if let Some(expected) = expected.filter(|expected| *expected != found) {
             node.shutdown().await;
             return Err(MemberError::OtherCluster { expected, found });
         }
+
         let node = Arc::new(node);
         // The order matters: a node that sees the cluster id may send a join request immediately.
         front.node.get_or_init(|| Arc::downgrade(&node));
@@ -204,6 +211,7 @@ async fn start_once(
         front.cluster.get_or_init(|| found);
         Ok(node)
     };
+
     match opened.await {
         Ok(node) => Ok(Started { node, network, book, random }),
         Err(error) => {

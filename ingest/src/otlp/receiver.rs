@@ -158,9 +158,11 @@ impl Admission {
                 receiver.count_refused(error);
             }
         })?;
+
         let is_long = message.len() > INLINE_MESSAGE_BYTES_MAX;
         let translation = Translation::new(message, self.settings.clone(), PART_BYTES);
         let (export, total) = self.permit.write(Export { translation, is_long, has_more: false }).await?;
+
         let (points, refused) = export.translation.counts();
         match refused.first.clone() {
             Some(first) => {

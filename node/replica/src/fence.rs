@@ -85,7 +85,8 @@ impl Fence {
 
     /// Returns nothing for a fence that was never raised.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let (state, mut out) = (*self.0.lock(), Vec::new());
+        let state = *self.0.lock();
+        let mut out = Vec::new();
         if state != State::default() {
             put_u64(&mut out, state.epoch);
         }

@@ -288,11 +288,13 @@ impl QueryRun<'_> {
         let shared = Arc::clone(plan);
         let combined = async move { combine(&view, &shared, parts) };
         let responses = on_task(self.engine.threads_of(self.registered), combined).await?;
+
         let series: usize = responses.iter().map(|(_, list)| list.len()).sum();
         let mut context = self.context(None);
         context.fetch_counter.add(Fetched { series: series as u64, chunk_bytes: 0 })?;
         context.responses = responses;
         let context = Arc::new(context);
+
         self.registered.listed.set_context(&context);
         plan.lowered.annotations.iter().for_each(|annotation| context.annotations.add(annotation.clone()));
         let prepared = self.prepare(plan.lowered.query.clone(), &context).await?;

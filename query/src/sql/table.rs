@@ -55,7 +55,8 @@ pub(super) fn range_of(filters: &[Expr]) -> TimeRange {
 
 /// Returns the operator that reads the chunks of an opened table.
 pub(super) fn read_plan(client: &Arc<Client>, opened: Opened, columns: Columns) -> Arc<dyn ExecutionPlan> {
-    let (client, Opened { source, shares, description, .. }) = (Arc::clone(client), opened);
+    let client = Arc::clone(client);
+    let Opened { source, shares, description, .. } = opened;
     stream_plan(description, columns.schema(), shares, move |share| {
         let (columns, schema) = (columns.clone(), columns.schema());
         client.values::<Chunk>(&Call::Read(source, share)).map(move |chunk| columns.batch(&schema, &chunk?)).boxed()

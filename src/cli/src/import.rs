@@ -94,6 +94,7 @@ pub(crate) fn command() -> Command {
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let folder = matches.get_one::<PathBuf>("folder").expect("clap requires the folder");
     let download_dir = matches.get_one::<PathBuf>("download-dir").expect("it has a default");
+
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let (source, found) = runtime.block_on(BlockSource::open(folder, download_dir))?;
     if found.is_empty() {
@@ -103,7 +104,9 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             folder.display()
         );
     }
+
     let failed = found.iter().filter_map(|block| block.as_ref().err()).inspect(|error| eprint_line(error)).count();
+
     let replica_labels: Vec<ReplicaLabel> = matches.get_many("replica-label").into_iter().flatten().cloned().collect();
     let since_ms = matches.get_one("since").copied().unwrap_or(TimestampMs::MIN);
     let until_ms = matches.get_one::<String>("until").and_then(|text| time_flag::absolute_ms(text));
@@ -115,11 +118,13 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         "--replica-label: no block has the external label {}, and no series has it: --dry-run without this flag lists the labels of the blocks",
         Vec::from_iter(replica_labels.iter().map(|label| label.name.as_str())).join(" or ")
     );
+
     for name in plan.possible_replica_labels() {
         eprint_line(format_args!(
             "warning: blocks of the same time differ only in the external label {name}. If they are replicas with the same targets, sums will count each of them: pass --replica-label={name}"
         ));
     }
+
     let newest_ms = plan.blocks.iter().map(|planned| planned.selected.end_ms - 1).max().unwrap_or(TimestampMs::MIN);
     let ends_in_wal = folder.join("chunks_head").is_dir() && !plan.blocks.is_empty() && newest_ms + 1 < selected.end_ms;
     if ends_in_wal {
@@ -128,20 +133,24 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             time(newest_ms)
         ));
     }
+
     let output = Output::of(matches);
     if matches.get_flag("dry-run") {
         listing::print(&plan, output)?;
         return Ok(ExitCode::from(u8::from(failed > 0)));
     }
+
     let header = matches.get_one::<String>("tenant").cloned();
     let tenant = header.as_deref().map_or(Ok(TenantId::anonymous()), TenantId::new).context("--tenant")?;
     let client = Client::new(matches)?.with_tenant(header)?.with_timeout(REQUEST_TIMEOUT);
     let destination = Destination { client, tenant, newest_ms };
+
     if until_ms.is_none() {
         runtime.block_on(preflight::warn_of_own_scrapes(&plan, &destination));
     }
     runtime.block_on(preflight::warn_of_retention(&plan, &destination))?;
     runtime.block_on(preflight::refuse_other_labels(&plan, &source, &destination))?;
+
     let others = OtherImports::new(&plan, &runtime.block_on(destination.state(ANY_BLOCK, 0))?);
     let code = runtime.block_on(Session::new(&plan, source, destination, others).run(failed, output))?;
     ensure!(

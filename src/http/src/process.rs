@@ -54,18 +54,22 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
         revision = pharos_node::build_info::REVISION,
         "Starting Pharos Server"
     );
+
     let files = ConfigFiles::read(&flags)?;
     let access = access(&flags, &clock)?;
+
     let mut signals = Signals::install().map_err(ServerError::Signals)?;
     let stop = CancellationToken::new();
     let stop_serving = CancellationToken::new();
     let shutdown_max = flags.web_shutdown_delay.unwrap_or_default().saturating_add(flags.web_shutdown_timeout);
     let shutdown = pharos_node::enforce_shutdown_deadline(stop.clone(), shutdown_max).map_err(ServerError::Signals)?;
+
     let phase = watch::Sender::default();
     let gate = StartupService::new(phase.subscribe());
     let listeners = listen::bind(&flags.listen_addresses).await.map_err(ServerError::Listen)?;
     let web = listeners[0].local_addr().map_err(ServerError::Listen)?;
     let registry = Registry::new();
+
     let connections_max = connection_limit::establish(&flags);
     flags.texts.insert("web.max-connections".to_owned(), connections_max.to_string());
     let connections = Connections::register(connections_max, &registry)?;
@@ -74,6 +78,7 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
         read_timeout: flags.web_read_timeout,
         send_timeout: SendTimeout::register(flags.web_read_timeout, &registry)?,
     };
+
     if let Some(access) = &access {
         access.register(&registry)?;
     }
@@ -95,27 +100,32 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
             phase,
             stop,
         };
+
         let app = tokio::select! {
             opened = pharos_node::open(flags, clock, files, process) => opened?,
             // A half-open node is left in the same state as after a crash, and the next start recovers from there.
             () = signals.end() => return Ok(()),
         };
         node = Some(app.node.clone());
+
         // The main loop may be busy with a reload when the signal arrives, and the other nodes must know of it at once.
         let stopping = app.node.clone();
         tokio::spawn(async move {
             shutdown.cancelled().await;
             stopping.set_stopping();
         });
+
         meta.get_or_init(|| app.node.meta().clone());
         if let Some(access) = &access {
             access.accept_tokens(app.auth.clone(), &app.flags.web_route_prefix);
         }
         gate.open(crate::router(HttpState::new(app.clone(), manual)?));
         info!("Server is ready to receive web requests.");
+
         let ended = pharos_node::run_until_stopped(&app, async || signals.next().await).await;
         let signalled = Instant::now();
         pharos_node::stop_accepting(&app).await;
+
         // The shutdown delay applies to a requested shutdown, but not to one caused by an error.
         if let (Ok(()), Some(delay)) = (&ended, app.flags.web_shutdown_delay) {
             serve_until(signalled + delay, &mut signals).await;
@@ -125,11 +135,13 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
         Ok(ended?)
     }
     .await;
+
     // Complete the requests in flight before the node closes.
     stop_serving.cancel();
     if let Err(error) = serving.await {
         warn!(%error, "the HTTP server failed");
     }
+
     if let Some(node) = node {
         if let Err(ServerError::App(StartError::Moving(through))) = &outcome
             && let Err(error) = pharos_node::cluster_move::begin(&node, &node_config, through.clone())
@@ -139,6 +151,7 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
         }
         node.close().await;
     }
+
     info!("See you next time!");
     outcome
 }

@@ -26,6 +26,7 @@ impl LateFlusher {
             return Ok(());
         };
         self.log.propose(id, choice).await?;
+
         // A deposed leader may not have applied the choice, and would then write the series of an earlier one. If it
         // applies a later one while it writes, the removal has no effect.
         let partition = Arc::clone(&self.partition);
@@ -33,8 +34,10 @@ impl LateFlusher {
         if run_blocking(move || Ok(partition.release_generation(&of))).await? != generation {
             return Ok(());
         }
+
         let (files, copied) = self.write_and_commit(tenant, Flushed::Ended(generation), owner, now_ms).await?;
         self.log.propose(id, copied.into_removal(tenant)).await?;
+
         let samples = files.iter().map(|file| file.samples).sum();
         self.metrics.samples_sealed.inc_by(samples);
         info!(%tenant, partition = %id, files = files.len(), samples, "moved ended series from the head to data files");

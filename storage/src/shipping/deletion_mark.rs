@@ -34,7 +34,8 @@ impl DeletionMark {
     pub fn apply(&self, command: &Bytes, delete: impl FnOnce(&Bytes) -> Bytes) -> Bytes {
         let mut reader = Reader::new(command.get(1..).unwrap_or_default());
         let Ok(time_ms) = reader.signed("time of a deletion") else { return self.encode().into() };
-        let (mark, deletion) = (*self.0.lock(), reader.rest());
+        let mark = *self.0.lock();
+        let deletion = reader.rest();
         if deletion.is_empty() {
             *self.0.lock() = Some(time_ms).max(mark.map(|mark| mark.saturating_add(1)));
             self.encode().into()

@@ -260,17 +260,20 @@ impl GroupRunner {
     /// group in the meantime.
     async fn evaluate(&self, state: &mut GroupState, slot: TimestampMs, metrics: &GroupMetrics) -> bool {
         self.adopt_emergency_alerts(state).await;
+
         let newest = Mutex::new(NotifiedState { slot: None, ..NotifiedState::of(state) });
         let notify = |state: &GroupState, is_newest| {
             let notified = NotifiedState { state: state.clone(), slot: Some(slot) };
             self.notify(&notified, is_newest);
             *newest.lock() = notified;
         };
+
         // Alerting rules go on, because a long offset must not silence them.
         let skips_recording = self.may_read_lost_samples(slot) || self.is_only_for_timers(slot);
         let alerting = skips_recording.then(|| only_alerting(&self.configured.group, &self.batches));
         let context = self.ports.context(&self.settings, &self.configured, alerting.as_ref().unwrap_or(&self.batches));
         let context = EvaluationContext { recordings: Some(&self.recordings), ..context };
+
         let evaluation = context.evaluate(&self.configured.group, state, slot, &notify);
         let iteration: Option<Iteration> = self.while_notifying(&newest, evaluation).await;
         if let Some(iteration) = iteration {

@@ -179,7 +179,8 @@ impl<'a> Evaluator<'a> {
         builder: &mut OutputBuilder,
         done: &mut Evaluated,
     ) -> Result<(), ReplayError> {
-        let (group, Evaluated { state, changes, .. }) = (&self.planned().group.group, done);
+        let group = &self.planned().group.group;
+        let Evaluated { state, changes, .. } = done;
         let mut stepper =
             AlertStepper::new(self.context, self.at, rule, group.limit, &result.series, self.overlay(slots));
 

@@ -88,7 +88,7 @@ async fn as_many_stalled_downloads_as_there_may_be_hold_up_no_call() {
     for _ in 0..8 {
         stalled.push(one.network.download(NodeId(2), SOURCE, header(1024)).await.expect("a download"));
     }
-    let (too_many, _) = (one.network.download(NodeId(2), SOURCE, header(1)).await.map(drop).expect_err("no place"), ());
+    let too_many = one.network.download(NodeId(2), SOURCE, header(1)).await.map(drop).expect_err("no place");
     assert!(reason(too_many).contains("8 uploads and downloads"));
     for _ in 0..500 {
         assert_eq!(one.call(NodeId(2), ECHO, vec![1; 10_000]).await, Ok(vec![1; 10_000].into()));

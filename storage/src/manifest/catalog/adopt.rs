@@ -78,7 +78,8 @@ impl Change<'_> {
         expected: u64,
         now_ms: TimestampMs,
     ) -> Result<bool, CommitError> {
-        let (Self { catalog, tenant, .. }, Adoptable { mut manifest, version, keys, .. }) = (self, found);
+        let Self { catalog, tenant, .. } = self;
+        let Adoptable { mut manifest, version, keys, .. } = found;
         let owner = WriterTerm { node, term: NO_TERM };
         manifest.version = version.max(expected) + VERSION_GAP;
         // A backup has no leader, which tells the next commit that its last blocks are incomplete.

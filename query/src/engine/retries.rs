@@ -1,4 +1,5 @@
-//! The path of a query from its caller to its evaluation, with every reason to start it again.
+//! The path of a query from its caller to its evaluation, with every reason for which the engine starts it again. A node
+//! also repeats a query that lacks a quorum, if it accepts a partial response.
 //!
 //! Starting again is always safe, because no part of a result has been returned yet. The further down a reason is, the
 //! more of its state the query keeps:

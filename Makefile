@@ -34,6 +34,7 @@
 # Longer checks
 #   make test-long RELEASED=FILE      Runs test-all with 300 seeds and the long tests, then test-upgrade, test-kubernetes, jepsen-short
 #                         and jepsen-disasters. Jepsen uses a release build and the promised time bounds, so the machine must be idle.
+#                         PARTS="test-unit test-rest" runs only these goals, with the same settings.
 #   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
 #   make test-kubernetes RELEASED=FILE   Installs, upgrades, drains and scales the Helm chart on three kubelets in throwaway namespaces,
 #                         which needs root. FILE is the binary of COMMIT (6894342b). PHAROS=FILE uses a binary that is already built.
@@ -135,7 +136,7 @@ test-all:
 
 test-long: peers-long
 	@SEEDS=$(or $(SEEDS),300) PHAROS_LONG_TESTS=1 AT_ONCE=1 PHAROS_RELEASED=$(abspath $(RELEASED)) \
-		tests/run.sh test-all test-upgrade test-kubernetes jepsen-short jepsen-disasters
+		tests/run.sh $(or $(PARTS),test-all test-upgrade test-kubernetes jepsen-short jepsen-disasters)
 
 # No test runs `versus` or the other examples, so only the lints check them.
 test-build:

@@ -126,70 +126,72 @@ impl std::fmt::Debug for Member {
 impl Member {
     /// Starts the member and returns once the node is open. This may wait indefinitely for other nodes;
     /// `options.start_phase` reports which. Drop the future to cancel.
-    pub async fn start(
+    pub fn start(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
         open: OpenPartition,
         options: MemberOptions,
-    ) -> Result<Self, MemberError> {
-        let started = start::start(fs, dir, open, &options).await?;
-        let start::Started { node, network, book, random } = started;
-        node.set_repair_after(options.limits.repair_after);
+    ) -> BoxFuture<'_, Result<Self, MemberError>> {
+        Box::pin(async move {
+            let started = start::start(fs, dir, open, &options).await?;
+            let start::Started { node, network, book, random } = started;
+            node.set_repair_after(options.limits.repair_after);
 
-        let gossip = options.gossip.clone().map(|gossip| {
-            let local_node = LocalNode {
-                node: node.node_id(),
+            let gossip = options.gossip.clone().map(|gossip| {
+                let local_node = LocalNode {
+                    node: node.node_id(),
+                    process: options.flags.process,
+                    cluster: node.cluster().id.clone(),
+                    address: options.flags.address.clone(),
+                    zone: options.zone.clone(),
+                    members: book.members(),
+                    addresses: addresses(node.meta().topology()),
+                    clock: Arc::clone(&options.node.clock),
+                    seed: options.seed,
+                };
+                Arc::new(Gossip::new(local_node, gossip))
+            });
+
+            let peers: Arc<dyn Peers> = Arc::clone(&network) as _;
+            let clock = Arc::clone(&options.clock);
+            // Compare the clock with the other nodes' before anything uses it.
+            ClockPoller { node: Arc::clone(&node), peers: Arc::clone(&peers), clock: Arc::clone(&clock) }.round().await;
+
+            let gatherer = Arc::new(ReportCollector { node: Arc::clone(&node), peers, clock: Arc::clone(&clock) });
+            let stop_leases = Arc::new(StopLeases {
+                reports: Arc::clone(&gatherer),
+                limits: options.limits.clone(),
                 process: options.flags.process,
-                cluster: node.cluster().id.clone(),
-                address: options.flags.address.clone(),
-                zone: options.zone.clone(),
-                members: book.members(),
-                addresses: addresses(node.meta().topology()),
-                clock: Arc::clone(&options.node.clock),
-                seed: options.seed,
+                first_seen: parking_lot::Mutex::default(),
+            });
+            let certificates = Arc::new(CertificateCheck {
+                node: Arc::clone(&node),
+                network: Arc::clone(&network),
+                book: Arc::clone(&book),
+                flags: options.flags.clone(),
+                accepted: AtomicU64::new(0),
+            });
+
+            let member = Self {
+                node,
+                network,
+                book,
+                flags: options.flags.clone(),
+                is_query_node: options.is_query_node,
+                gatherer,
+                stop_leases,
+                certificates,
+                gossip,
+                limits: options.limits.clone(),
+                clock,
+                tasks: TaskTracker::new(),
+                stop: CancellationToken::new(),
             };
-            Arc::new(Gossip::new(local_node, gossip))
-        });
 
-        let peers: Arc<dyn Peers> = Arc::clone(&network) as _;
-        let clock = Arc::clone(&options.clock);
-        // Compare the clock with the other nodes' before anything uses it.
-        ClockPoller { node: Arc::clone(&node), peers: Arc::clone(&peers), clock: Arc::clone(&clock) }.round().await;
-
-        let gatherer = Arc::new(ReportCollector { node: Arc::clone(&node), peers, clock: Arc::clone(&clock) });
-        let stop_leases = Arc::new(StopLeases {
-            reports: Arc::clone(&gatherer),
-            limits: options.limits.clone(),
-            process: options.flags.process,
-            first_seen: parking_lot::Mutex::default(),
-        });
-        let certificates = Arc::new(CertificateCheck {
-            node: Arc::clone(&node),
-            network: Arc::clone(&network),
-            book: Arc::clone(&book),
-            flags: options.flags.clone(),
-            accepted: AtomicU64::new(0),
-        });
-
-        let member = Self {
-            node,
-            network,
-            book,
-            flags: options.flags.clone(),
-            is_query_node: options.is_query_node,
-            gatherer,
-            stop_leases,
-            certificates,
-            gossip,
-            limits: options.limits.clone(),
-            clock,
-            tasks: TaskTracker::new(),
-            stop: CancellationToken::new(),
-        };
-
-        member.begin(&options, random);
-        options.start_phase.send_replace(Phase::Member);
-        Ok(member)
+            member.begin(&options, random);
+            options.start_phase.send_replace(Phase::Member);
+            Ok(member)
+        })
     }
 
     fn begin(&self, options: &MemberOptions, random: fastrand::Rng) {
@@ -323,28 +325,30 @@ impl Member {
     }
 
     /// Waits until a cluster with the same name ranks above this node's, and returns the addresses of its members.
-    pub async fn better_cluster(&self) -> Vec<String> {
-        let cluster = Some(self.node.cluster().id.clone());
-        loop {
-            tokio::time::sleep(SURVEY_INTERVAL).await;
-            let known = self.book.known();
-            let me = Introduction {
-                members: known.members.clone().into_iter().collect(),
-                revision: known.revision,
-                ..peer_service::introduction_of(&self.flags, self.node.node_id(), cluster.clone())
-            };
+    pub fn better_cluster(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move {
+            let cluster = Some(self.node.cluster().id.clone());
+            loop {
+                tokio::time::sleep(SURVEY_INTERVAL).await;
+                let known = self.book.known();
+                let me = Introduction {
+                    members: known.members.clone().into_iter().collect(),
+                    revision: known.revision,
+                    ..peer_service::introduction_of(&self.flags, self.node.node_id(), cluster.clone())
+                };
 
-            // Members may have moved already, and callers need not be on this node's list.
-            let listed = self.flags.initial_nodes.iter().cloned();
-            let peers = listed.chain(known.members.into_values()).chain(self.book.take_callers()).collect();
-            let mut survey = survey::survey(&self.network, &me, peers).await;
-            survey.responses.push(me);
+                // Members may have moved already, and callers need not be on this node's list.
+                let listed = self.flags.initial_nodes.iter().cloned();
+                let peers = listed.chain(known.members.into_values()).chain(self.book.take_callers()).collect();
+                let mut survey = survey::survey(&self.network, &me, peers).await;
+                survey.responses.push(me);
 
-            let best = survey.best_cluster();
-            if best.first().is_some_and(|member| member.cluster != cluster) {
-                return best.into_iter().map(|member| member.address.clone()).collect();
+                let best = survey.best_cluster();
+                if best.first().is_some_and(|member| member.cluster != cluster) {
+                    return best.into_iter().map(|member| member.address.clone()).collect();
+                }
             }
-        }
+        })
     }
 
     /// Returns the network, on which the application can call its own methods.
@@ -407,19 +411,22 @@ impl Member {
     }
 
     /// Transfers leaderships and shuts down, in bounded time.
-    pub async fn shutdown(&self) {
-        if self.is_query_node {
-            // If this fails, the controller removes the node once it has been silent for long enough.
-            let removal = MemberChange::Remove { node: self.node.node_id(), force: false };
-            drop(
-                tokio::time::timeout(SIGN_OFF_MAX, self.node.meta().change_members(removal, self.clock.now_ms())).await,
-            );
-        }
-        self.stop.cancel();
-        self.tasks.wait().await;
-        self.resign().await;
-        self.node.shutdown().await;
-        self.network.close().await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if self.is_query_node {
+                // If this fails, the controller removes the node once it has been silent for long enough.
+                let removal = MemberChange::Remove { node: self.node.node_id(), force: false };
+                drop(
+                    tokio::time::timeout(SIGN_OFF_MAX, self.node.meta().change_members(removal, self.clock.now_ms()))
+                        .await,
+                );
+            }
+            self.stop.cancel();
+            self.tasks.wait().await;
+            self.resign().await;
+            self.node.shutdown().await;
+            self.network.close().await;
+        })
     }
 
     fn handover(&self) -> Handover {

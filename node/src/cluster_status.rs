@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use pharos_cluster::controller::{ControllerLimits, NodeReport, Observed};
 use pharos_cluster::member::Member;
@@ -38,10 +39,12 @@ impl Node {
     }
 
     /// Returns the current cluster status. A standalone node is reported as the leader of all partitions.
-    pub async fn cluster_status(&self) -> ClusterStatus {
-        let status = self.status_of_groups().await;
-        let retention_problems = self.admin.retention_coordinator.report().problems;
-        ClusterStatus { retention_problems, input_problems: self.input_differences.lock().problems(), ..status }
+    pub fn cluster_status(&self) -> BoxFuture<'_, ClusterStatus> {
+        Box::pin(async move {
+            let status = self.status_of_groups().await;
+            let retention_problems = self.admin.retention_coordinator.report().problems;
+            ClusterStatus { retention_problems, input_problems: self.input_differences.lock().problems(), ..status }
+        })
     }
 
     async fn status_of_groups(&self) -> ClusterStatus {

@@ -360,12 +360,14 @@ impl App {
     }
 
     /// Returns the configuration reports of this node and of all reachable peers.
-    pub async fn config_reports(&self) -> Vec<(NodeName, ConfigReport)> {
-        let own = (NodeName::from(self.node.id()), config_report(&self.config()));
-        let others = self.node.peer_configs().await;
-        let others = others.into_iter().map(|(node, report)| (NodeName::from(node), report));
-        let mut all: Vec<_> = others.chain([own]).collect();
-        all.sort_by(|(one, _), (other, _)| one.cmp(other));
-        all
+    pub fn config_reports(&self) -> BoxFuture<'_, Vec<(NodeName, ConfigReport)>> {
+        Box::pin(async move {
+            let own = (NodeName::from(self.node.id()), config_report(&self.config()));
+            let others = self.node.peer_configs().await;
+            let others = others.into_iter().map(|(node, report)| (NodeName::from(node), report));
+            let mut all: Vec<_> = others.chain([own]).collect();
+            all.sort_by(|(one, _), (other, _)| one.cmp(other));
+            all
+        })
     }
 }

@@ -25,6 +25,7 @@ mod test_history;
 use std::mem::take;
 use std::sync::Arc;
 
+use futures::future::LocalBoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
 
@@ -107,16 +108,18 @@ impl<'a> Replay<'a> {
     }
 
     /// Evaluates the next slice of the requested range. After an error or a cancellation, the replay must be dropped.
-    pub async fn next_slice(&mut self) -> Result<Option<Slice>, ReplayError> {
-        let TimeRange { start_ms, end_ms } = self.plan.range;
-        while self.next_ms < start_ms {
-            self.advance(start_ms - 1).await?;
-        }
-        if self.next_ms == start_ms {
-            // The slices before the range had only some of the rules, so they say little about the size of this one.
-            self.slice_slots = self.slice_slots.min(SLICE_SLOTS_FIRST);
-        }
-        if self.next_ms > end_ms { Ok(None) } else { self.advance(end_ms).await.map(Some) }
+    pub fn next_slice(&mut self) -> LocalBoxFuture<'_, Result<Option<Slice>, ReplayError>> {
+        Box::pin(async move {
+            let TimeRange { start_ms, end_ms } = self.plan.range;
+            while self.next_ms < start_ms {
+                self.advance(start_ms - 1).await?;
+            }
+            if self.next_ms == start_ms {
+                // The slices before the range had only some of the rules, so they say little about the size of this one.
+                self.slice_slots = self.slice_slots.min(SLICE_SLOTS_FIRST);
+            }
+            if self.next_ms > end_ms { Ok(None) } else { self.advance(end_ms).await.map(Some) }
+        })
     }
 
     /// Evaluates a slice that fits into memory and ends at `until_ms` or earlier.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use pharos_model::supervisor::Need;
 use pharos_model::{Feature, NodeId, PartitionId, Supervisor};
@@ -37,102 +37,118 @@ const SNAPSHOTS_MAX: usize = 1;
 impl RaftNode {
     /// Opens the node in a locked directory. On return, all entries that the WAL knows to be committed are applied, and
     /// a standalone node leads all its groups.
-    pub async fn open(mut dir: NodeDir, options: NodeOptions, open: OpenPartition) -> Result<Self, NodeError> {
-        check_limits(&options)?;
-        let is_first_start = !dir.is_initialized();
-        let node_id = dir.node_id(options.fresh.node)?;
-        let (log, recovery) = open_log(&dir, &options).await?;
-        if dir.is_initialized() && recovery.segments == 0 {
-            return Err(NodeError::LogMissing { dir: dir.log_dir().display().to_string(), node_id });
-        }
-        let context = context(node_id, Arc::new(log), dir.had_other_members(), &options);
-        let groups = Arc::new(Groups::default());
-        let topology = options.cluster.topology.clone();
-        let members = topology.clone();
-        let routes = Routes {
-            peers: Arc::clone(&options.cluster.peers),
-            links: Arc::clone(&context.links),
-            replicas: Arc::clone(&options.cluster.replicas),
-            generation: Box::new(move |partition| {
-                topology.get().map(|it| it.generation(partition)).unwrap_or_default()
-            }),
-            describe: Box::new(move |node| members.get().map_or_else(|| node.to_string(), |it| it.describe(node))),
-            silence_max: ElectionGateTimes::of(options.cluster.times).silence_max,
-        };
-        let router = Arc::new(LeaderRouter::new(node_id, Arc::clone(&groups), routes, options.metrics.raft.clone()));
-        let reads = Arc::new(ReadIndexer::new(Arc::clone(&router), Arc::clone(&context.protocol)));
-        options.cluster.service.serve(Arc::clone(&router), Arc::clone(&reads), &context.log);
-        let stopping = watch::Sender::new(false);
-        let (monitor, statuses) = monitor(&context, &groups, &stopping, &options.supervisor);
+    pub fn open(
+        mut dir: NodeDir,
+        options: NodeOptions,
+        open: OpenPartition,
+    ) -> BoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(async move {
+            check_limits(&options)?;
+            let is_first_start = !dir.is_initialized();
+            let node_id = dir.node_id(options.fresh.node)?;
 
-        let opening = NodeOpener { dir: &dir, context: &context, options: &options, open: &open, groups: &groups };
-        let opened = opening.open_groups(&router, &reads).await;
-        let (cluster, meta) = match opened {
-            Ok(opened) => opened,
-            Err(error) => {
-                stopping.send_replace(true);
-                drop(monitor.await);
-                stop(&groups.all(), &context.log, options.drain_max).await;
-                return Err(error);
+            let (log, recovery) = open_log(&dir, &options).await?;
+            if dir.is_initialized() && recovery.segments == 0 {
+                return Err(NodeError::LogMissing { dir: dir.log_dir().display().to_string(), node_id });
             }
-        };
-        dir.record(&cluster)?;
-        let protocol = meta.topology().latest().protocol();
-        dir.note_protocol(protocol)?;
-        context.protocol.store(protocol, Ordering::Relaxed);
 
-        let (lost, store_lost) = watch::channel(None);
-        let checkpointer = Arc::new(Checkpointer {
-            own: node_id,
-            groups: Arc::clone(&groups),
-            log: Arc::clone(&context.log),
-            policy: options.checkpoints,
-            clock: Arc::clone(&options.clock),
-            store_lost: lost,
-        });
-        let stops = stopping.subscribe();
-        let checkpointer =
-            options.supervisor.run("checkpoints", Need::Vital, move || Arc::clone(&checkpointer).run(stops.clone()));
-        let checkpointer = tokio::spawn(checkpointer);
-        let disk_monitor = DiskMonitor {
-            log: Arc::clone(&context.log),
-            health: Arc::clone(&context.disk),
-            links: Arc::clone(&context.links),
-            clock: Arc::clone(&options.clock),
-            slow: options.metrics.log.slow.clone(),
-        };
-        let stops = stopping.subscribe();
-        let disk_monitor = options.supervisor.run("disk", Need::Vital, move || disk_monitor.clone().run(stops.clone()));
-        // Log the id in both forms: as `pharos cluster status` shows it, and as it appears in `node.json` and in the
-        // names of data files.
-        info!(node = %node_id, node_id = node_id.0, cluster = cluster.id, partitions = cluster.partitions, "node started");
-        Ok(Self {
-            node_id,
-            has_created_cluster: is_first_start && cluster.id == options.fresh.cluster_id(),
-            cluster,
-            meta,
-            context,
-            groups,
-            router,
-            reads,
-            open,
-            remove: options.cluster.remove,
-            moving: tokio::sync::Mutex::new(()),
-            unreadable: Mutex::default(),
-            outvoted: Mutex::default(),
-            reported_health: Mutex::default(),
-            refuses_new_series: false.into(),
-            recovery,
-            statuses,
-            tasks: Mutex::new(vec![monitor, checkpointer, tokio::spawn(disk_monitor)]),
-            stopping,
-            starting: AtomicBool::new(options.cluster.is_starting),
-            shutting_down: AtomicBool::new(false),
-            spoken: options.cluster.spoken,
-            store_lost,
-            drain_max: options.drain_max,
-            opened_at: options.clock.monotonic(),
-            dir: Mutex::new(dir),
+            let context = context(node_id, Arc::new(log), dir.had_other_members(), &options);
+            let groups = Arc::new(Groups::default());
+
+            let topology = options.cluster.topology.clone();
+            let members = topology.clone();
+            let routes = Routes {
+                peers: Arc::clone(&options.cluster.peers),
+                links: Arc::clone(&context.links),
+                replicas: Arc::clone(&options.cluster.replicas),
+                generation: Box::new(move |partition| {
+                    topology.get().map(|it| it.generation(partition)).unwrap_or_default()
+                }),
+                describe: Box::new(move |node| members.get().map_or_else(|| node.to_string(), |it| it.describe(node))),
+                silence_max: ElectionGateTimes::of(options.cluster.times).silence_max,
+            };
+            let router =
+                Arc::new(LeaderRouter::new(node_id, Arc::clone(&groups), routes, options.metrics.raft.clone()));
+            let reads = Arc::new(ReadIndexer::new(Arc::clone(&router), Arc::clone(&context.protocol)));
+            options.cluster.service.serve(Arc::clone(&router), Arc::clone(&reads), &context.log);
+
+            let stopping = watch::Sender::new(false);
+            let (monitor, statuses) = monitor(&context, &groups, &stopping, &options.supervisor);
+
+            let opening = NodeOpener { dir: &dir, context: &context, options: &options, open: &open, groups: &groups };
+            let opened = opening.open_groups(&router, &reads).await;
+            let (cluster, meta) = match opened {
+                Ok(opened) => opened,
+                Err(error) => {
+                    stopping.send_replace(true);
+                    drop(monitor.await);
+                    stop(&groups.all(), &context.log, options.drain_max).await;
+                    return Err(error);
+                }
+            };
+
+            dir.record(&cluster)?;
+            let protocol = meta.topology().latest().protocol();
+            dir.note_protocol(protocol)?;
+            context.protocol.store(protocol, Ordering::Relaxed);
+
+            let (lost, store_lost) = watch::channel(None);
+            let checkpointer = Arc::new(Checkpointer {
+                own: node_id,
+                groups: Arc::clone(&groups),
+                log: Arc::clone(&context.log),
+                policy: options.checkpoints,
+                clock: Arc::clone(&options.clock),
+                store_lost: lost,
+            });
+            let stops = stopping.subscribe();
+            let checkpointer = options
+                .supervisor
+                .run("checkpoints", Need::Vital, move || Arc::clone(&checkpointer).run(stops.clone()));
+            let checkpointer = tokio::spawn(checkpointer);
+
+            let disk_monitor = DiskMonitor {
+                log: Arc::clone(&context.log),
+                health: Arc::clone(&context.disk),
+                links: Arc::clone(&context.links),
+                clock: Arc::clone(&options.clock),
+                slow: options.metrics.log.slow.clone(),
+            };
+            let stops = stopping.subscribe();
+            let disk_monitor =
+                options.supervisor.run("disk", Need::Vital, move || disk_monitor.clone().run(stops.clone()));
+
+            // Log the id in both forms: as `pharos cluster status` shows it, and as it appears in `node.json` and in the
+            // names of data files.
+            info!(node = %node_id, node_id = node_id.0, cluster = cluster.id, partitions = cluster.partitions, "node started");
+            Ok(Self {
+                node_id,
+                has_created_cluster: is_first_start && cluster.id == options.fresh.cluster_id(),
+                cluster,
+                meta,
+                context,
+                groups,
+                router,
+                reads,
+                open,
+                remove: options.cluster.remove,
+                moving: tokio::sync::Mutex::new(()),
+                unreadable: Mutex::default(),
+                outvoted: Mutex::default(),
+                reported_health: Mutex::default(),
+                refuses_new_series: false.into(),
+                recovery,
+                statuses,
+                tasks: Mutex::new(vec![monitor, checkpointer, tokio::spawn(disk_monitor)]),
+                stopping,
+                starting: AtomicBool::new(options.cluster.is_starting),
+                shutting_down: AtomicBool::new(false),
+                spoken: options.cluster.spoken,
+                store_lost,
+                drain_max: options.drain_max,
+                opened_at: options.clock.monotonic(),
+                dir: Mutex::new(dir),
+            })
         })
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use pharos_fs::FileSystem;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 use pharos_replica::deletion_markers;
@@ -48,71 +49,75 @@ pub struct Report {
 }
 
 impl Rehearsal<'_> {
-    pub async fn run(&self) -> Result<Report, RestoreError> {
-        let inventory = Inventory::read(self.bucket).await?;
-        let mut report = Report { copied_at_ms: inventory.as_ref().and_then(|it| it.began_ms), ..Report::default() };
-        match &inventory {
-            Some(inventory) => report.findings.holes = inventory.holes(self.bucket).await?,
-            None => report.findings = Box::pin(check_receipts(self.bucket)).await?,
-        }
-
-        let inventory = inventory.unwrap_or_default();
-        let mut with_samples = Vec::new();
-        let mut unshipped = Vec::new();
-        for (partition, tenants) in partitions_in(self.bucket, &inventory).await? {
-            let found = self.of_partition(&inventory, partition, &tenants).await?;
-            with_samples.extend(found.tenants.iter().map(|(tenant, range)| (partition, tenant.clone(), *range)));
-            if found.shipped_until_ms.is_none() && !found.tenants.is_empty() {
-                unshipped.push(partition.0.to_string());
+    pub fn run(&self) -> BoxFuture<'_, Result<Report, RestoreError>> {
+        Box::pin(async move {
+            let inventory = Inventory::read(self.bucket).await?;
+            let mut report =
+                Report { copied_at_ms: inventory.as_ref().and_then(|it| it.began_ms), ..Report::default() };
+            match &inventory {
+                Some(inventory) => report.findings.holes = inventory.holes(self.bucket).await?,
+                None => report.findings = Box::pin(check_receipts(self.bucket)).await?,
             }
-            report.findings.merge(found);
-        }
 
-        // The state is read last, because a running cluster backs up a partition before it uses it.
-        let claim = self.bucket.read_claim().await?;
-        let state = self.read_state().await?;
-        report.cluster = claim.map(|claim| claim.cluster).or(state.as_ref().map(|state| state.cluster.clone()));
-
-        let Findings { holes, doubts, notes, shipped_until_ms, .. } = &mut report.findings;
-        if shipped_until_ms.is_none() {
-            doubts.push("the store has no shipped WAL, so it has only the samples that are in data files".to_owned());
-        } else if !unshipped.is_empty() {
-            // This is no proof of a hole, because shipping may be off, or the store may be of an earlier release.
-            notes.push(format!(
-                "there is no shipped WAL of partition {}, so only samples in data files would be restored there, \
-                 which is harmless for a partition that had received nothing by the time of the last shipping",
-                unshipped.join(", partition ")
-            ));
-        }
-
-        let Some(state) = state else {
-            notes.push("the store has no backup of documents and silences".to_owned());
-            return Ok(report);
-        };
-
-        report.partitions = Some(state.partitions);
-        let count = state.partitions_of_all_eras();
-        for (partition, tenant, range) in with_samples.into_iter().filter(|(partition, ..)| partition.0 >= count) {
-            holes.push(Hole {
-                tenant: Some(tenant),
-                partition: Some(partition.0),
-                min_time_ms: Some(range.min_time_ms),
-                max_time_ms: Some(range.max_time_ms),
-                ..Hole::new(HoleKind::State, "the backup of the state is older than the partition".to_owned())
-            });
-        }
-
-        notes.extend(
-            state.left_out().iter().map(|name| format!("{name} is not backed up, because the nodes have no key")),
-        );
-        match state.undecryptable(&StateKeys::read(self.key_file)?) {
-            Some(name) if self.key_file.is_some() => {
-                holes.push(Hole::new(HoleKind::State, format!("none of the keys decrypts the backup of {name}")));
+            let inventory = inventory.unwrap_or_default();
+            let mut with_samples = Vec::new();
+            let mut unshipped = Vec::new();
+            for (partition, tenants) in partitions_in(self.bucket, &inventory).await? {
+                let found = self.of_partition(&inventory, partition, &tenants).await?;
+                with_samples.extend(found.tenants.iter().map(|(tenant, range)| (partition, tenant.clone(), *range)));
+                if found.shipped_until_ms.is_none() && !found.tenants.is_empty() {
+                    unshipped.push(partition.0.to_string());
+                }
+                report.findings.merge(found);
             }
-            Some(name) => notes.push(format!("a restore needs the key that encrypts the backup of {name}")),
-            None => {}
-        }
-        Ok(report)
+
+            // The state is read last, because a running cluster backs up a partition before it uses it.
+            let claim = self.bucket.read_claim().await?;
+            let state = self.read_state().await?;
+            report.cluster = claim.map(|claim| claim.cluster).or(state.as_ref().map(|state| state.cluster.clone()));
+
+            let Findings { holes, doubts, notes, shipped_until_ms, .. } = &mut report.findings;
+            if shipped_until_ms.is_none() {
+                doubts
+                    .push("the store has no shipped WAL, so it has only the samples that are in data files".to_owned());
+            } else if !unshipped.is_empty() {
+                // This is no proof of a hole, because shipping may be off, or the store may be of an earlier release.
+                notes.push(format!(
+                    "there is no shipped WAL of partition {}, so only samples in data files would be restored there, \
+                     which is harmless for a partition that had received nothing by the time of the last shipping",
+                    unshipped.join(", partition ")
+                ));
+            }
+
+            let Some(state) = state else {
+                notes.push("the store has no backup of documents and silences".to_owned());
+                return Ok(report);
+            };
+
+            report.partitions = Some(state.partitions);
+            let count = state.partitions_of_all_eras();
+            for (partition, tenant, range) in with_samples.into_iter().filter(|(partition, ..)| partition.0 >= count) {
+                holes.push(Hole {
+                    tenant: Some(tenant),
+                    partition: Some(partition.0),
+                    min_time_ms: Some(range.min_time_ms),
+                    max_time_ms: Some(range.max_time_ms),
+                    ..Hole::new(HoleKind::State, "the backup of the state is older than the partition".to_owned())
+                });
+            }
+
+            notes.extend(
+                state.left_out().iter().map(|name| format!("{name} is not backed up, because the nodes have no key")),
+            );
+            match state.undecryptable(&StateKeys::read(self.key_file)?) {
+                Some(name) if self.key_file.is_some() => {
+                    holes.push(Hole::new(HoleKind::State, format!("none of the keys decrypts the backup of {name}")));
+                }
+                Some(name) => notes.push(format!("a restore needs the key that encrypts the backup of {name}")),
+                None => {}
+            }
+            Ok(report)
+        })
     }
 
     async fn of_partition(

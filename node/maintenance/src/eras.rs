@@ -8,6 +8,7 @@ mod preparation;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::meta::{EraChange, MetaError, NextEra, Topology};
 use pharos_model::{BlockSpan, Clock, Era, NodeId, SpreadTarget, TenantId, TimestampMs};
@@ -121,36 +122,40 @@ impl Eras {
 
     /// Requests the cancellation of the newest change. Returns the number of the era that concludes it, and the layout
     /// which that era has unless samples turn out to be in the way.
-    pub async fn cancel(&self) -> Result<(usize, Era), EraError> {
-        let meta = self.local.cluster.meta();
-        let topology = meta.read_topology().await?;
-        let schedule = topology.schedule();
-        let next = topology.eras.len() + 1;
+    pub fn cancel(&self) -> BoxFuture<'_, Result<(usize, Era), EraError>> {
+        Box::pin(async move {
+            let meta = self.local.cluster.meta();
+            let topology = meta.read_topology().await?;
+            let schedule = topology.schedule();
+            let next = topology.eras.len() + 1;
 
-        let (number, outcome) = if topology.next_era.is_some() && !topology.is_voiding() {
-            (next, topology.newest_era())
-        } else {
-            let outcome = schedule.cancellation().ok_or(EraError::NothingToCancel)?;
-            // The fences decide. This only spares the writes a pause, and the cluster an era, if the answer is plain.
-            let stores = self.local.stores.all();
-            let from_ms = outcome.from_ms;
-            let search = move || stores.iter().any(|(_, store)| store.tenant_with_samples_from(from_ms).is_some());
-            if off_thread(search).await {
-                return Err(EraError::InEffect);
-            }
-            (schedule.newest_change(), outcome)
-        };
+            let (number, outcome) = if topology.next_era.is_some() && !topology.is_voiding() {
+                (next, topology.newest_era())
+            } else {
+                let outcome = schedule.cancellation().ok_or(EraError::NothingToCancel)?;
+                // The fences decide. This only spares the writes a pause, and the cluster an era, if the answer is plain.
+                let stores = self.local.stores.all();
+                let from_ms = outcome.from_ms;
+                let search = move || stores.iter().any(|(_, store)| store.tenant_with_samples_from(from_ms).is_some());
+                if off_thread(search).await {
+                    return Err(EraError::InEffect);
+                }
+                (schedule.newest_change(), outcome)
+            };
 
-        meta.change_eras(EraChange::Cancel { number }).await?;
-        info!(era = number, "requested the cancellation of a change of the partitions");
+            meta.change_eras(EraChange::Cancel { number }).await?;
+            info!(era = number, "requested the cancellation of a change of the partitions");
 
-        // The era may have become active in the meantime, and then needs a successor.
-        let topology = meta.topology().latest();
-        Ok((topology.eras.len() + usize::from(topology.next_era.is_some()), outcome))
+            // The era may have become active in the meantime, and then needs a successor.
+            let topology = meta.topology().latest();
+            Ok((topology.eras.len() + usize::from(topology.next_era.is_some()), outcome))
+        })
     }
 
-    pub async fn run(self) {
-        futures::future::join(self.prepare_eras(), self.spread_huge_targets()).await;
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            futures::future::join(self.prepare_eras(), self.spread_huge_targets()).await;
+        })
     }
 
     /// Returns the active nodes that are alive.

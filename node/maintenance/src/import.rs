@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
 use pharos_model::{Era, Feature, Layout, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange, TimestampMs};
@@ -125,32 +126,34 @@ fn temporary(reason: impl Into<String>) -> ImportRefused {
 impl Admin {
     /// Returns the import state of a block. `newest_ms` is the newest sample of the whole import, and `bytes` is the
     /// size of the data to import.
-    pub async fn import_state(
-        &self,
-        tenant: &TenantId,
-        block: &str,
+    pub fn import_state<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        block: &'a str,
         newest_ms: TimestampMs,
         bytes: u64,
-    ) -> Result<ImportState, ImportRefused> {
-        self.check_others_know_imports().await?;
-        let layouts = self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
-        let shard = layouts.newest().shard().map(<[u16]>::to_vec);
-        let later = layouts.schedule().later();
-        let schedule = (!later.is_empty()).then(|| (self.local.cluster.cluster().partitions, Arc::clone(later)));
+    ) -> BoxFuture<'a, Result<ImportState, ImportRefused>> {
+        Box::pin(async move {
+            self.check_others_know_imports().await?;
+            let layouts = self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
+            let shard = layouts.newest().shard().map(<[u16]>::to_vec);
+            let later = layouts.schedule().later();
+            let schedule = (!later.is_empty()).then(|| (self.local.cluster.cluster().partitions, Arc::clone(later)));
 
-        let manifests = self.local.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
-        let positions =
-            manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
-        let progress_in = |manifest: &Arc<Manifest>| {
-            manifest.import_positions(block).map(|(name, position)| (name.to_owned(), position.into())).collect()
-        };
-        let progress = Some(manifests.iter().map(progress_in).collect());
+            let manifests = self.local.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
+            let positions =
+                manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
+            let progress_in = |manifest: &Arc<Manifest>| {
+                manifest.import_positions(block).map(|(name, position)| (name.to_owned(), position.into())).collect()
+            };
+            let progress = Some(manifests.iter().map(progress_in).collect());
 
-        let kept = self.kept_from(tenant, &manifests, newest_ms, bytes).await;
-        let kept_from = kept.map_err(|error| temporary(with_causes(&error)))?;
-        let retention = self.retention.text();
-        let protocol = self.local.cluster.protocol();
-        Ok(ImportState { positions, progress, kept_from, retention, protocol, shard, schedule })
+            let kept = self.kept_from(tenant, &manifests, newest_ms, bytes).await;
+            let kept_from = kept.map_err(|error| temporary(with_causes(&error)))?;
+            let retention = self.retention.text();
+            let protocol = self.local.cluster.protocol();
+            Ok(ImportState { positions, progress, kept_from, retention, protocol, shard, schedule })
+        })
     }
 
     /// Checks that all live peers support imports. Older releases would keep serving cached results that lack the
@@ -213,37 +216,43 @@ impl Admin {
     }
 
     /// Imports a part. Returns its number of samples, or 0 if it had already been imported.
-    pub async fn import(&self, tenant: &TenantId, part: Bytes) -> Result<u64, ImportRefused> {
-        tenant_ids::check(tenant, self.local.cluster.protocol())
-            .map_err(|reason| ImportRefused { reason, is_temporary: false })?;
-        let PartHeader { partition, resolution_ms, .. } = Part::header(&part).map_err(|error| unreadable(&error))?;
-        if resolution_ms > 0 && !self.local.cluster.supports(Feature::DownsampledImports) {
-            return Err(ImportRefused { reason: DOWNSAMPLED_UNSUPPORTED.to_owned(), is_temporary: false });
-        }
-
-        let request = ImportRequest { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
-        let request = &request;
-        let part = &part;
-        let call = |node: NodeId| async move {
-            let response = if node == self.local.cluster.node_id() {
-                run(&self.local, request, part.clone()).await
-            } else {
-                self.send_part(node, request, part.clone()).await?
-            };
-            match response {
-                ImportResponse::Done { samples } => Some(Ok(samples)),
-                ImportResponse::Elsewhere => None,
-                ImportResponse::Failed(rejected) => Some(Err(rejected)),
+    pub fn import<'a>(&'a self, tenant: &'a TenantId, part: Bytes) -> BoxFuture<'a, Result<u64, ImportRefused>> {
+        Box::pin(async move {
+            tenant_ids::check(tenant, self.local.cluster.protocol())
+                .map_err(|reason| ImportRefused { reason, is_temporary: false })?;
+            let PartHeader { partition, resolution_ms, .. } =
+                Part::header(&part).map_err(|error| unreadable(&error))?;
+            if resolution_ms > 0 && !self.local.cluster.supports(Feature::DownsampledImports) {
+                return Err(ImportRefused { reason: DOWNSAMPLED_UNSUPPORTED.to_owned(), is_temporary: false });
             }
-        };
 
-        self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
-        if partition >= self.local.cluster.partitions() {
-            return Err(ImportRefused { reason: format!("there is no partition {partition}"), is_temporary: false });
-        }
+            let request = ImportRequest { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
+            let request = &request;
+            let part = &part;
+            let call = |node: NodeId| async move {
+                let response = if node == self.local.cluster.node_id() {
+                    run(&self.local, request, part.clone()).await
+                } else {
+                    self.send_part(node, request, part.clone()).await?
+                };
+                match response {
+                    ImportResponse::Done { samples } => Some(Ok(samples)),
+                    ImportResponse::Elsewhere => None,
+                    ImportResponse::Failed(rejected) => Some(Err(rejected)),
+                }
+            };
 
-        let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, call).await;
-        done.unwrap_or_else(|| Err(temporary(format!("partition {partition} has no leader"))))
+            self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
+            if partition >= self.local.cluster.partitions() {
+                return Err(ImportRefused {
+                    reason: format!("there is no partition {partition}"),
+                    is_temporary: false,
+                });
+            }
+
+            let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, call).await;
+            done.unwrap_or_else(|| Err(temporary(format!("partition {partition} has no leader"))))
+        })
     }
 
     /// Sends a part to another node. Returns `None` if the node has certainly not imported anything.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::causes::with_causes;
 use pharos_model::{Feature, Layouts, NodeId, PartitionId, TenantId};
@@ -68,22 +69,28 @@ enum ReplaceResponse {
 impl Admin {
     /// Gives stored samples other values, or removes them, and creates none. A series may be listed only once. The call
     /// can be canceled at any time, and repeated after a failure.
-    pub async fn replace_samples(&self, tenant: &TenantId, series: Vec<ReplacedSeries>) -> Result<(), ReplaceFailure> {
-        let cluster = &self.local.cluster;
-        if !cluster.supports(Feature::ReplacedSamples) {
-            return Err(ReplaceFailure::Refused(
-                "samples can be replaced only after all nodes are upgraded".to_owned(),
-            ));
-        }
-        let meta = cluster.meta();
-        meta.refresh_layouts().await.map_err(unavailable)?;
-        let layouts = meta.layouts_of(tenant).unwrap_or_else(|| meta.schedule().of_wide_tenant(tenant));
+    pub fn replace_samples<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        series: Vec<ReplacedSeries>,
+    ) -> BoxFuture<'a, Result<(), ReplaceFailure>> {
+        Box::pin(async move {
+            let cluster = &self.local.cluster;
+            if !cluster.supports(Feature::ReplacedSamples) {
+                return Err(ReplaceFailure::Refused(
+                    "samples can be replaced only after all nodes are upgraded".to_owned(),
+                ));
+            }
+            let meta = cluster.meta();
+            meta.refresh_layouts().await.map_err(unavailable)?;
+            let layouts = meta.layouts_of(tenant).unwrap_or_else(|| meta.schedule().of_wide_tenant(tenant));
 
-        let mut partitions = Vec::new();
-        for (partition, commands) in commands(tenant, &layouts, series) {
-            partitions.push(Box::pin(self.replace_in(partition, commands)));
-        }
-        stream::iter(partitions).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
+            let mut partitions = Vec::new();
+            for (partition, commands) in commands(tenant, &layouts, series) {
+                partitions.push(Box::pin(self.replace_in(partition, commands)));
+            }
+            stream::iter(partitions).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
+        })
     }
 
     async fn replace_in(&self, partition: PartitionId, commands: Vec<ReplaceCommand>) -> Result<(), ReplaceFailure> {

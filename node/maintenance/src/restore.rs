@@ -9,6 +9,7 @@ mod preconditions;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pharos_cluster::member::Phase;
 use pharos_model::PartitionId;
 use pharos_model::causes::with_causes;
@@ -53,42 +54,45 @@ pub struct Restore<'a> {
 
 impl Restore<'_> {
     /// Returns once no restore is requested or in progress, however long that takes.
-    pub async fn run(&self) -> Result<(), RestoreError> {
-        let Adopter { cluster, bucket, .. } = self.adopter;
-        // A cluster marks its store only after the restore, so the flag has no effect from then on.
-        let is_over = || cluster.meta().store().is_some();
-        if is_over() {
-            return Ok(());
-        }
-        if self.config.restore_from.is_none() {
-            let claim = bucket.read_claim().await.ok().flatten();
-            if !claim.is_some_and(|claim| claim.cluster == cluster.cluster().id && !claim.restoring_from.is_empty()) {
+    pub fn run(&self) -> BoxFuture<'_, Result<(), RestoreError>> {
+        Box::pin(async move {
+            let Adopter { cluster, bucket, .. } = self.adopter;
+            // A cluster marks its store only after the restore, so the flag has no effect from then on.
+            let is_over = || cluster.meta().store().is_some();
+            if is_over() {
                 return Ok(());
             }
-        }
-
-        self.show(None);
-        let mut unfinished = BTreeSet::new();
-        while !is_over() {
-            match self.attempt(&mut unfinished).await {
-                Ok(true) => break,
-                Ok(false) => self.show(None),
-                Err(error) if error.is_temporary() => self.show(Some(with_causes(&error))),
-                Err(error) => return Err(error),
+            if self.config.restore_from.is_none() {
+                let claim = bucket.read_claim().await.ok().flatten();
+                if !claim.is_some_and(|claim| claim.cluster == cluster.cluster().id && !claim.restoring_from.is_empty())
+                {
+                    return Ok(());
+                }
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
 
-        // Another node may have ended the restore. The marker of a failed replay would then stop shipping for good.
-        for partition in unfinished {
-            while let Err(error) = unprotect(bucket, partition).await {
-                self.show(Some(with_causes(&error)));
+            self.show(None);
+            let mut unfinished = BTreeSet::new();
+            while !is_over() {
+                match self.attempt(&mut unfinished).await {
+                    Ok(true) => break,
+                    Ok(false) => self.show(None),
+                    Err(error) if error.is_temporary() => self.show(Some(with_causes(&error))),
+                    Err(error) => return Err(error),
+                }
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
-        }
 
-        self.phase.send_replace(Phase::Member);
-        Ok(())
+            // Another node may have ended the restore. The marker of a failed replay would then stop shipping for good.
+            for partition in unfinished {
+                while let Err(error) = unprotect(bucket, partition).await {
+                    self.show(Some(with_causes(&error)));
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+            }
+
+            self.phase.send_replace(Phase::Member);
+            Ok(())
+        })
     }
 
     /// Returns whether the restore has ended. Adds the partition to `unfinished` if its replay fails.

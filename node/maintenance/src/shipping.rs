@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use pharos_memory::MemoryKind;
 use pharos_model::{NodeId, PartitionId};
@@ -55,24 +55,27 @@ pub struct PartitionShipping {
 
 impl Admin {
     /// Returns the reports of all nodes. Warnings name the nodes and the partitions that are missing from them.
-    pub async fn shipping(&self) -> ClusterResponse<Vec<(NodeId, ShippingReport)>> {
-        let memory = self.memory.account(MemoryKind::Metadata);
-        let mut merged = vec![(self.local.cluster.node_id(), report(&self.local))];
-        let mut warnings = Vec::new();
-        for (node, report) in self.local.locator.request_from_others(&ShippingRequest, &memory).await {
-            match report {
-                Ok(report) => merged.push((node, report)),
-                Err(reason) => warnings.push(format!("no shipping status from node {node}: {reason}")),
+    pub fn shipping(&self) -> BoxFuture<'_, ClusterResponse<Vec<(NodeId, ShippingReport)>>> {
+        Box::pin(async move {
+            let memory = self.memory.account(MemoryKind::Metadata);
+            let mut merged = vec![(self.local.cluster.node_id(), report(&self.local))];
+            let mut warnings = Vec::new();
+            for (node, report) in self.local.locator.request_from_others(&ShippingRequest, &memory).await {
+                match report {
+                    Ok(report) => merged.push((node, report)),
+                    Err(reason) => warnings.push(format!("no shipping status from node {node}: {reason}")),
+                }
             }
-        }
-        let reported: BTreeSet<u16> =
-            merged.iter().flat_map(|(_, report)| &report.partitions).map(|led| led.partition).collect();
-        let missing = self.local.partitions().filter(|partition| !reported.contains(&partition.0)).count();
-        if missing > 0 {
-            warnings
-                .push(format!("no leader has reported for {missing} of the partitions, so they may be further behind"));
-        }
-        ClusterResponse { merged, warnings }
+            let reported: BTreeSet<u16> =
+                merged.iter().flat_map(|(_, report)| &report.partitions).map(|led| led.partition).collect();
+            let missing = self.local.partitions().filter(|partition| !reported.contains(&partition.0)).count();
+            if missing > 0 {
+                warnings.push(format!(
+                    "no leader has reported for {missing} of the partitions, so they may be further behind"
+                ));
+            }
+            ClusterResponse { merged, warnings }
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use chrono::DateTime;
+use futures::future::BoxFuture;
 use pharos_model::PartitionId;
 use pharos_replica::host::Host;
 use pharos_replica::local_partitions::LocalPartitions;
@@ -74,43 +75,45 @@ impl SnapshotDir {
 impl Admin {
     /// Copies all data, including the head unless `skip_head` is set. Returns the name of the new directory, which
     /// consists of the time and a random number as in Prometheus.
-    pub async fn snapshot(&self, skip_head: bool) -> Result<String, SnapshotError> {
-        let number = self.snapshots.host.random_u64().map_err(|error| SnapshotError::Name(error.to_string()))?;
-        let time = DateTime::from_timestamp_millis(self.clock.now_ms()).unwrap_or_default();
-        let name = format!("{}-{number:016x}", time.format("%Y%m%dT%H%M%SZ"));
+    pub fn snapshot(&self, skip_head: bool) -> BoxFuture<'_, Result<String, SnapshotError>> {
+        Box::pin(async move {
+            let number = self.snapshots.host.random_u64().map_err(|error| SnapshotError::Name(error.to_string()))?;
+            let time = DateTime::from_timestamp_millis(self.clock.now_ms()).unwrap_or_default();
+            let name = format!("{}-{number:016x}", time.format("%Y%m%dT%H%M%SZ"));
 
-        let partitions = || LocalPartitions::partitions(&self.local);
-        if let Some(partition) = partitions().find(|partition| self.local.stores.get(*partition).is_none()) {
-            return Err(SnapshotError::NoLocalReplica(partition));
-        }
-        // Like a query, this waits until the local replicas have every acknowledged sample.
-        let readers = self.local.readers(&partitions().collect::<Vec<_>>()).await?;
-
-        let target = self.snapshots.create(&name)?;
-        target.replace_claim(&Claim::new(INCOMPLETE, MARK, Vec::new())).await?;
-
-        for reader in &readers {
-            let partition = reader.catalog().partition();
-            // The term only names the files, in a directory that has no other writer, so this node need not be the
-            // leader.
-            let term = self.local.cluster.partition(partition).term();
-            let snapshot = DataSnapshot {
-                partition: reader.partition(),
-                catalog: reader.catalog(),
-                block_ms: self.seal_interval.as_millis() as i64,
-                owner: WriterTerm { node: self.local.cluster.node_id().0, term },
-                with_head: !skip_head,
-            };
-
-            let mut receipt = PartitionReceipt::default();
-            for tenant in tenants(reader).await? {
-                receipt.manifests.insert(tenant.to_string(), snapshot.write(&tenant, &target).await?.version);
+            let partitions = || LocalPartitions::partitions(&self.local);
+            if let Some(partition) = partitions().find(|partition| self.local.stores.get(*partition).is_none()) {
+                return Err(SnapshotError::NoLocalReplica(partition));
             }
-            receipt.write(&target, partition).await?;
-        }
+            // Like a query, this waits until the local replicas have every acknowledged sample.
+            let readers = self.local.readers(&partitions().collect::<Vec<_>>()).await?;
 
-        self.snapshots.state.write_to(&target).await?;
-        target.replace_claim(&Claim::new(&self.local.cluster.cluster().id, MARK, Vec::new())).await?;
-        Ok(name)
+            let target = self.snapshots.create(&name)?;
+            target.replace_claim(&Claim::new(INCOMPLETE, MARK, Vec::new())).await?;
+
+            for reader in &readers {
+                let partition = reader.catalog().partition();
+                // The term only names the files, in a directory that has no other writer, so this node need not be the
+                // leader.
+                let term = self.local.cluster.partition(partition).term();
+                let snapshot = DataSnapshot {
+                    partition: reader.partition(),
+                    catalog: reader.catalog(),
+                    block_ms: self.seal_interval.as_millis() as i64,
+                    owner: WriterTerm { node: self.local.cluster.node_id().0, term },
+                    with_head: !skip_head,
+                };
+
+                let mut receipt = PartitionReceipt::default();
+                for tenant in tenants(reader).await? {
+                    receipt.manifests.insert(tenant.to_string(), snapshot.write(&tenant, &target).await?.version);
+                }
+                receipt.write(&target, partition).await?;
+            }
+
+            self.snapshots.state.write_to(&target).await?;
+            target.replace_claim(&Claim::new(&self.local.cluster.cluster().id, MARK, Vec::new())).await?;
+            Ok(name)
+        })
     }
 }

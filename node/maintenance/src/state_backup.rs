@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pharos_cluster::lineage::supersedes;
 use pharos_cluster::meta::{Documents, EraChange, MetaError, NextEra, RegistryStatus, Silences, Topology};
 use pharos_cluster::node::RaftNode;
@@ -99,43 +100,45 @@ impl StateBackup {
     }
 
     /// Keeps the backup in `bucket` up to date. The census runs here, because it waits for it.
-    pub async fn run(self, bucket: Bucket) {
-        let (registry, backed_up) = watch::channel(RegistryStatus::default());
-        let backups = async {
-            let mut saved = None;
-            let mut receipt = None;
-            let mut is_failing = false;
-            loop {
-                pharos_tick::tick(CHECK_INTERVAL).await;
-                let current = self.local_contents();
-                // A cluster that had the store for a while has replaced the receipt.
-                let wanted_receipt = self.cluster.supports(Feature::ShippedWalFormat2).then(|| bucket.takeovers());
+    pub fn run(self, bucket: Bucket) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (registry, backed_up) = watch::channel(RegistryStatus::default());
+            let backups = async {
+                let mut saved = None;
+                let mut receipt = None;
+                let mut is_failing = false;
+                loop {
+                    pharos_tick::tick(CHECK_INTERVAL).await;
+                    let current = self.local_contents();
+                    // A cluster that had the store for a while has replaced the receipt.
+                    let wanted_receipt = self.cluster.supports(Feature::ShippedWalFormat2).then(|| bucket.takeovers());
 
-                if !self.cluster.meta_group().status().is_leader {
-                    saved = None;
-                    self.next_era.send_replace(None);
-                    self.left_out.set(0);
-                } else if saved != Some(current) || receipt != wanted_receipt {
-                    match self.back_up(&bucket, saved.is_none()).await {
-                        Ok(contents) => {
-                            registry.send_replace(contents.registry);
-                            self.next_era.send_replace(contents.next_era.clone());
-                            (saved, receipt, is_failing) = (Some(contents), wanted_receipt, false);
-                        }
-                        Err(error) => {
-                            self.failures.inc();
-                            if !std::mem::replace(&mut is_failing, true) {
-                                let error = with_causes(&error);
-                                warn!(error, "cannot back up documents and silences to the object store, retrying");
+                    if !self.cluster.meta_group().status().is_leader {
+                        saved = None;
+                        self.next_era.send_replace(None);
+                        self.left_out.set(0);
+                    } else if saved != Some(current) || receipt != wanted_receipt {
+                        match self.back_up(&bucket, saved.is_none()).await {
+                            Ok(contents) => {
+                                registry.send_replace(contents.registry);
+                                self.next_era.send_replace(contents.next_era.clone());
+                                (saved, receipt, is_failing) = (Some(contents), wanted_receipt, false);
                             }
-                            sleep(RETRY_PAUSE).await;
+                            Err(error) => {
+                                self.failures.inc();
+                                if !std::mem::replace(&mut is_failing, true) {
+                                    let error = with_causes(&error);
+                                    warn!(error, "cannot back up documents and silences to the object store, retrying");
+                                }
+                                sleep(RETRY_PAUSE).await;
+                            }
                         }
                     }
                 }
-            }
-        };
+            };
 
-        futures::future::join(backups, census::run(&self.cluster, backed_up)).await;
+            futures::future::join(backups, census::run(&self.cluster, backed_up)).await;
+        })
     }
 
     fn local_contents(&self) -> Contents {

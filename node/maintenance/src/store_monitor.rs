@@ -89,43 +89,49 @@ struct State {
 }
 
 impl StoreMonitor {
-    pub async fn open(config: &NodeConfig, adopter: Adopter, phase: &watch::Sender<Phase>) -> Result<Self, OpenError> {
-        let cluster = adopter.cluster.clone();
-        // A new cluster fails instead of waiting, because a store that has never worked is probably misconfigured.
-        let is_existing = cluster.meta().store().is_some();
-        let can_wait = config.has_bucket() && is_existing;
+    pub fn open<'a>(
+        config: &'a NodeConfig,
+        adopter: Adopter,
+        phase: &'a watch::Sender<Phase>,
+    ) -> BoxFuture<'a, Result<Self, OpenError>> {
+        Box::pin(async move {
+            let cluster = adopter.cluster.clone();
+            // A new cluster fails instead of waiting, because a store that has never worked is probably misconfigured.
+            let is_existing = cluster.meta().store().is_some();
+            let can_wait = config.has_bucket() && is_existing;
 
-        let process = adopter.host.random_u64()?;
-        let monitor = Self {
-            store: UnverifiedBucket::new(adopter.bucket.clone(), &cluster.cluster().id),
-            is_shared: !config.is_only_alertmanager,
-            has_bucket: config.has_bucket(),
-            state: Arc::default(),
-            evidence: watch::Sender::new(None),
-            replaced: watch::Sender::new(None),
-            counter: (config.object_store.is_some() && !config.is_only_alertmanager)
-                .then(|| DiskCounter::new(&adopter, process)),
-            cluster,
-            adopter,
-        };
-        monitor.store.set_defers_cleanup(is_existing && monitor.counter.is_some());
+            let process = adopter.host.random_u64()?;
+            let monitor = Self {
+                store: UnverifiedBucket::new(adopter.bucket.clone(), &cluster.cluster().id),
+                is_shared: !config.is_only_alertmanager,
+                has_bucket: config.has_bucket(),
+                state: Arc::default(),
+                evidence: watch::Sender::new(None),
+                replaced: watch::Sender::new(None),
+                counter: (config.object_store.is_some() && !config.is_only_alertmanager)
+                    .then(|| DiskCounter::new(&adopter, process)),
+                cluster,
+                adopter,
+            };
+            monitor.store.set_defers_cleanup(is_existing && monitor.counter.is_some());
 
-        if config.catches_up(&monitor.cluster.cluster().id) {
-            let keys = StateKeys::read(config.state_key_file.as_deref())?;
-            Box::pin(monitor.catch_up(&keys, phase)).await?;
-        }
-
-        match monitor.verify_claim(if can_wait { CHECK_TIMEOUT } else { Duration::MAX }).await {
-            Err(OpenError::Claim(error)) if can_wait && error.is_outage() => {
-                monitor.report(Some(with_causes(&error)));
-                return Ok(monitor);
+            if config.catches_up(&monitor.cluster.cluster().id) {
+                let keys = StateKeys::read(config.state_key_file.as_deref())?;
+                Box::pin(monitor.catch_up(&keys, phase)).await?;
             }
-            verified => verified?,
-        }
 
-        monitor.admit();
-        Box::pin(monitor.compare_at_start()).await?;
-        Ok(monitor)
+            match monitor.verify_claim(if can_wait { CHECK_TIMEOUT } else { Duration::MAX }).await {
+                Err(OpenError::Claim(error)) if can_wait && error.is_outage() => {
+                    monitor.report(Some(with_causes(&error)));
+                    return Ok(monitor);
+                }
+                verified => verified?,
+            }
+
+            monitor.admit();
+            Box::pin(monitor.compare_at_start()).await?;
+            Ok(monitor)
+        })
     }
 
     /// Returns the store. Its requests fail until it has been verified.

@@ -8,6 +8,7 @@ mod warnings;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
 use pharos_alertmanager::alertmanager::DryRun;
 use pharos_memory::{Account, MemoryKind};
 use pharos_model::tenant::ANONYMOUS;
@@ -57,59 +58,64 @@ impl Backtest {
         on_own_thread(app, work).await?
     }
 
-    async fn replay(&self, app: &App, memory: &Account) -> Result<Report, ReplayRefused> {
-        // The caller need not be allowed to read those tenants, and its own series would give a wrong result.
-        let (groups, federated): (Vec<_>, Vec<_>) =
-            self.groups.iter().cloned().partition(|it| it.group.source_tenants.is_empty());
-        if federated.iter().any(|it| it.group.rules.iter().any(|rule| self.selects(it, rule))) {
-            return Err(ReplayRefused::Invalid("a group with source_tenants cannot be backtested".to_owned()));
-        }
-        let scope = app.node.limit_reads(ReadScope::of(self.tenant.clone()));
-        // Hidden samples would look like an outage.
-        if scope.oldest_ms.values().any(|oldest_ms| self.range.start_ms < *oldest_ms) {
-            return Err(ReplayRefused::Invalid("the range begins before the tenant's max_query_lookback".to_owned()));
-        }
-        let options = QueryOptions {
-            scope: Some(scope),
-            origin: Some(self.origin.clone()),
-            resolution: app.node.rule_resolution(),
-            ..QueryOptions::default()
-        };
-        let history = ClusterHistory::new(app, self.tenant.clone(), options);
-        let mut other_groups = loaded_groups(app, &self.tenant).await?;
-        other_groups.retain(|other| !self.has_file_of(other) && other.group.source_tenants.is_empty());
-        let request = Request { groups, other_groups, range: self.range, overlap_ms: 0 };
-        let plan =
-            Plan::new(&request, |group, rule| self.selects(group, rule), &history).map_err(ReplayRefused::Invalid)?;
-        check_limits(app, &self.tenant, &plan)?;
-
-        let mut report = Report::new(&plan, self.limit);
-        let mut notifications = self.dry_run(app).await?.map(|dry_run| Notifications::new(dry_run, plan.rules.len()));
-        let mut replay = Replay::new(&plan, context(app, &self.tenant, &history));
-        let mut coverage = Coverage::new(&plan);
-        while let Some(slice) = replay.next_slice().await? {
-            coverage.add(&slice);
-            slice.changes.iter().try_for_each(|change| report.add_change(change, memory))?;
-            if let Some(notifications) = &mut notifications {
-                notifications.run(&slice, &mut report, memory).await?;
+    fn replay<'a>(&'a self, app: &'a App, memory: &'a Account) -> LocalBoxFuture<'a, Result<Report, ReplayRefused>> {
+        Box::pin(async move {
+            // The caller need not be allowed to read those tenants, and its own series would give a wrong result.
+            let (groups, federated): (Vec<_>, Vec<_>) =
+                self.groups.iter().cloned().partition(|it| it.group.source_tenants.is_empty());
+            if federated.iter().any(|it| it.group.rules.iter().any(|rule| self.selects(it, rule))) {
+                return Err(ReplayRefused::Invalid("a group with source_tenants cannot be backtested".to_owned()));
             }
-        }
-        report.set_counts(replay.counts());
-        if plan.rules.is_empty() {
-            report.warnings.push("there are no alerting rules".to_owned());
-        } else if notifications.is_none() {
-            report.warnings.push("notifications are not shown, because no Alertmanager is configured".to_owned());
-        }
-        let mut gaps = StoredGaps::read(app, &self.tenant).await?;
-        gaps.add_outages(app, &plan, &history).await?;
-        let incomplete = gaps.incomplete_slots(&plan, self.range.start_ms);
-        report.warnings.extend(warnings::about_gaps(&plan, &incomplete.periods(&plan, self.range)));
-        report.warnings.extend(warnings::about_data(&plan, &coverage.missing_data(&history).await?));
-        report.warnings.extend(warnings::about_templates(&plan, replay.counts()));
-        let others = plan.rules.iter().filter(|planned| !self.has_file_of(&planned.group));
-        report.warnings.extend(warnings::about_other_files(others));
-        report.warnings.extend(plan.warning().into_iter().chain(history.warnings()));
-        Ok(report)
+            let scope = app.node.limit_reads(ReadScope::of(self.tenant.clone()));
+            // Hidden samples would look like an outage.
+            if scope.oldest_ms.values().any(|oldest_ms| self.range.start_ms < *oldest_ms) {
+                return Err(ReplayRefused::Invalid(
+                    "the range begins before the tenant's max_query_lookback".to_owned(),
+                ));
+            }
+            let options = QueryOptions {
+                scope: Some(scope),
+                origin: Some(self.origin.clone()),
+                resolution: app.node.rule_resolution(),
+                ..QueryOptions::default()
+            };
+            let history = ClusterHistory::new(app, self.tenant.clone(), options);
+            let mut other_groups = loaded_groups(app, &self.tenant).await?;
+            other_groups.retain(|other| !self.has_file_of(other) && other.group.source_tenants.is_empty());
+            let request = Request { groups, other_groups, range: self.range, overlap_ms: 0 };
+            let plan = Plan::new(&request, |group, rule| self.selects(group, rule), &history)
+                .map_err(ReplayRefused::Invalid)?;
+            check_limits(app, &self.tenant, &plan)?;
+
+            let mut report = Report::new(&plan, self.limit);
+            let mut notifications =
+                self.dry_run(app).await?.map(|dry_run| Notifications::new(dry_run, plan.rules.len()));
+            let mut replay = Replay::new(&plan, context(app, &self.tenant, &history));
+            let mut coverage = Coverage::new(&plan);
+            while let Some(slice) = replay.next_slice().await? {
+                coverage.add(&slice);
+                slice.changes.iter().try_for_each(|change| report.add_change(change, memory))?;
+                if let Some(notifications) = &mut notifications {
+                    notifications.run(&slice, &mut report, memory).await?;
+                }
+            }
+            report.set_counts(replay.counts());
+            if plan.rules.is_empty() {
+                report.warnings.push("there are no alerting rules".to_owned());
+            } else if notifications.is_none() {
+                report.warnings.push("notifications are not shown, because no Alertmanager is configured".to_owned());
+            }
+            let mut gaps = StoredGaps::read(app, &self.tenant).await?;
+            gaps.add_outages(app, &plan, &history).await?;
+            let incomplete = gaps.incomplete_slots(&plan, self.range.start_ms);
+            report.warnings.extend(warnings::about_gaps(&plan, &incomplete.periods(&plan, self.range)));
+            report.warnings.extend(warnings::about_data(&plan, &coverage.missing_data(&history).await?));
+            report.warnings.extend(warnings::about_templates(&plan, replay.counts()));
+            let others = plan.rules.iter().filter(|planned| !self.has_file_of(&planned.group));
+            report.warnings.extend(warnings::about_other_files(others));
+            report.warnings.extend(plan.warning().into_iter().chain(history.warnings()));
+            Ok(report)
+        })
     }
 
     pub fn selects(&self, group: &ConfiguredGroup, rule: &Rule) -> bool {

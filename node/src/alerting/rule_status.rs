@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pharos_memory::Account;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{Feature, TenantId};
@@ -81,34 +82,36 @@ impl Node {
     /// Returns the groups of `rules` as reported by the nodes that evaluate them, sorted by file and name. Fails if any
     /// group is missing, because clients would take its alerts to be resolved. A partial response instead lists such a
     /// group as never evaluated, with a warning. `tenant` is `None` for rule files.
-    pub async fn rule_groups(
-        &self,
-        rules: &RuleManager,
-        tenant: Option<&TenantId>,
+    pub fn rule_groups<'a>(
+        &'a self,
+        rules: &'a RuleManager,
+        tenant: Option<&'a TenantId>,
         lists: AlertLists,
         completeness: Completeness,
-        memory: &Account,
-    ) -> Result<ClusterResponse<Vec<GroupStatus>>, UnreportedGroup> {
-        let until = Instant::now() + LEADER_WAIT_MAX;
-        let allows_partial = completeness != Completeness::Required;
+        memory: &'a Account,
+    ) -> BoxFuture<'a, Result<ClusterResponse<Vec<GroupStatus>>, UnreportedGroup>> {
+        Box::pin(async move {
+            let until = Instant::now() + LEADER_WAIT_MAX;
+            let allows_partial = completeness != Completeness::Required;
 
-        loop {
-            let (evaluated, silent) = self.request_rules(rules, tenant, lists, memory).await;
-            let (merged, unreported) = merge(&rules.configured(), evaluated);
-            let Some(unreported) = unreported else {
-                return Ok(ClusterResponse { merged, warnings: Vec::from_iter(self.emergency.warning()) });
-            };
+            loop {
+                let (evaluated, silent) = self.request_rules(rules, tenant, lists, memory).await;
+                let (merged, unreported) = merge(&rules.configured(), evaluated);
+                let Some(unreported) = unreported else {
+                    return Ok(ClusterResponse { merged, warnings: Vec::from_iter(self.emergency.warning()) });
+                };
 
-            if Instant::now() > until || allows_partial && Outage::is_suspected(&self.local) {
-                let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
-                let error =
-                    UnreportedGroup { group: unreported.group.name.clone(), file: unreported.file.clone(), silent };
-                let warnings =
-                    vec![format!("partial response: the state and the alerts of some rules are unknown: {error}")];
-                return if allows_partial { Ok(ClusterResponse { merged, warnings }) } else { Err(error) };
+                if Instant::now() > until || allows_partial && Outage::is_suspected(&self.local) {
+                    let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
+                    let error =
+                        UnreportedGroup { group: unreported.group.name.clone(), file: unreported.file.clone(), silent };
+                    let warnings =
+                        vec![format!("partial response: the state and the alerts of some rules are unknown: {error}")];
+                    return if allows_partial { Ok(ClusterResponse { merged, warnings }) } else { Err(error) };
+                }
+                sleep(RETRY_PAUSE).await;
             }
-            sleep(RETRY_PAUSE).await;
-        }
+        })
     }
 
     /// Returns the groups that all nodes report, and an error message for each node that did not respond.

@@ -7,6 +7,7 @@ mod wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_memory::Account;
 use pharos_model::partition::NoReplica;
@@ -145,79 +146,82 @@ pub(crate) async fn abandoned(
 }
 
 /// Runs an index query on local partitions.
-pub(crate) async fn run_index_query(
-    local: &LocalPartitions,
-    what: &IndexQuery,
-    request: &IndexRequest,
-    partitions: &[PartitionId],
-    unconfirmed: &Unconfirmed,
-) -> Result<Vec<IndexResult>, QueryError> {
-    let readers = match what {
-        // These read no data files, so they also work while no manifest can be loaded.
-        IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => {
-            local.readers_despite(unconfirmed, partitions).await?
-        }
-        _ if unconfirmed.is_empty() => local.readers_for(&request.tenant, partitions).await?,
-        _ => local.readers_despite(unconfirmed, partitions).await?,
-    };
-
-    let limits = &request.up_to(request.limit);
-    let texts = |texts: Vec<StringList>| texts.into_iter().map(IndexResult::Texts).collect();
-    let found: Vec<IndexResult> = match what {
-        IndexQuery::LabelNames => {
-            let read = |readers, select: SelectRequest| async move {
-                PartitionReader::label_names(readers, &select, limits).await
-            };
-            texts(of_groups(&readers, request, read).await?.into_iter().flatten().collect())
-        }
-        IndexQuery::LabelValues(name) => {
-            let read = |readers, select: SelectRequest| async move {
-                PartitionReader::label_values(readers, name, &select, limits).await
-            };
-            texts(of_groups(&readers, request, read).await?.into_iter().flatten().collect())
-        }
-        IndexQuery::LabelCounts(names) => return label_counts(&readers, request, names.as_ref()).await,
-        IndexQuery::StoredBytes => {
-            let mut by_metric = BTreeMap::new();
-            for reader in &readers {
-                Box::pin(reader.add_stored_bytes(&request.tenant, request.range, &mut by_metric)).await?;
+pub(crate) fn run_index_query<'a>(
+    local: &'a LocalPartitions,
+    what: &'a IndexQuery,
+    request: &'a IndexRequest,
+    partitions: &'a [PartitionId],
+    unconfirmed: &'a Unconfirmed,
+) -> BoxFuture<'a, Result<Vec<IndexResult>, QueryError>> {
+    Box::pin(async move {
+        let readers = match what {
+            // These read no data files, so they also work while no manifest can be loaded.
+            IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => {
+                local.readers_despite(unconfirmed, partitions).await?
             }
-            vec![IndexResult::StoredBytes(by_metric)]
-        }
-        IndexQuery::Series => {
-            let groups = readers.len().div_ceil(GROUP_PARTITIONS) * request.matcher_sets.len().max(1);
-            let read_up_to = |limit| {
-                let read = move |readers, select: SelectRequest| async move {
-                    PartitionReader::series(readers, &select, &request.up_to(limit)).await
+            _ if unconfirmed.is_empty() => local.readers_for(&request.tenant, partitions).await?,
+            _ => local.readers_despite(unconfirmed, partitions).await?,
+        };
+
+        let limits = &request.up_to(request.limit);
+        let texts = |texts: Vec<StringList>| texts.into_iter().map(IndexResult::Texts).collect();
+        let found: Vec<IndexResult> = match what {
+            IndexQuery::LabelNames => {
+                let read = |readers, select: SelectRequest| async move {
+                    PartitionReader::label_names(readers, &select, limits).await
                 };
-                of_groups(&readers, request, read)
-            };
-            return series(groups, request, read_up_to).await;
-        }
-        IndexQuery::Exemplars => {
-            readers.iter().map(|reader| IndexResult::Exemplars(exemplars(reader, request))).collect()
-        }
-        IndexQuery::HeadStats => {
-            let stats = readers.iter().filter_map(|reader| reader.partition().stats(&request.tenant, request.limit));
-            let stats = stats.map(|stats| HeadStats {
-                index: stats.index,
-                chunks: stats.extent.chunks,
-                min_ts: stats.extent.min_ts,
-                max_ts: stats.extent.max_ts,
-            });
-            stats.map(IndexResult::HeadStats).collect()
-        }
-        IndexQuery::Newest => {
-            let mut found = Vec::new();
-            for select in request.selects(true) {
-                found.extend(newest::of_all(&readers, &select, &request.memory).await?);
+                texts(of_groups(&readers, request, read).await?.into_iter().flatten().collect())
             }
-            return Ok(vec![IndexResult::Newest(found)]);
-        }
-    };
+            IndexQuery::LabelValues(name) => {
+                let read = |readers, select: SelectRequest| async move {
+                    PartitionReader::label_values(readers, name, &select, limits).await
+                };
+                texts(of_groups(&readers, request, read).await?.into_iter().flatten().collect())
+            }
+            IndexQuery::LabelCounts(names) => return label_counts(&readers, request, names.as_ref()).await,
+            IndexQuery::StoredBytes => {
+                let mut by_metric = BTreeMap::new();
+                for reader in &readers {
+                    Box::pin(reader.add_stored_bytes(&request.tenant, request.range, &mut by_metric)).await?;
+                }
+                vec![IndexResult::StoredBytes(by_metric)]
+            }
+            IndexQuery::Series => {
+                let groups = readers.len().div_ceil(GROUP_PARTITIONS) * request.matcher_sets.len().max(1);
+                let read_up_to = |limit| {
+                    let read = move |readers, select: SelectRequest| async move {
+                        PartitionReader::series(readers, &select, &request.up_to(limit)).await
+                    };
+                    of_groups(&readers, request, read)
+                };
+                return series(groups, request, read_up_to).await;
+            }
+            IndexQuery::Exemplars => {
+                readers.iter().map(|reader| IndexResult::Exemplars(exemplars(reader, request))).collect()
+            }
+            IndexQuery::HeadStats => {
+                let stats =
+                    readers.iter().filter_map(|reader| reader.partition().stats(&request.tenant, request.limit));
+                let stats = stats.map(|stats| HeadStats {
+                    index: stats.index,
+                    chunks: stats.extent.chunks,
+                    min_ts: stats.extent.min_ts,
+                    max_ts: stats.extent.max_ts,
+                });
+                stats.map(IndexResult::HeadStats).collect()
+            }
+            IndexQuery::Newest => {
+                let mut found = Vec::new();
+                for select in request.selects(true) {
+                    found.extend(newest::of_all(&readers, &select, &request.memory).await?);
+                }
+                return Ok(vec![IndexResult::Newest(found)]);
+            }
+        };
 
-    request.memory.try_grow(found.iter().map(IndexResult::memory_bytes).sum())?;
-    Ok(found)
+        request.memory.try_grow(found.iter().map(IndexResult::memory_bytes).sum())?;
+        Ok(found)
+    })
 }
 
 /// Runs an index query on the data files of a partition whose head cannot be reached.

@@ -91,7 +91,7 @@ impl Recorder {
         }
         *is_finished = bits == LAST;
 
-        let usage = Box::pin(reads.node.usage().collect(None)).await;
+        let usage = reads.node.usage().collect(None).await;
         if usage.has_all_series {
             let exists = |tenant: &TenantId| usage.tenants.contains_key(tenant.as_str());
             self.pending.lock().retain_tenants(exists);

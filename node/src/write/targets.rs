@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use pharos_emergency::Exchange;
 use pharos_ingest::receive::MetadataStore;
 use pharos_ingest::scrape::ScrapeStatus;
@@ -201,19 +202,26 @@ impl App {
 
     /// Sends a request to every node. A node that does not respond only causes a warning, because its targets soon move
     /// to another node.
-    async fn request_from_all(&self, request: &TargetRequest) -> ClusterResponse<Vec<TargetResponse>> {
-        let memory = self.memory.account(MemoryKind::Metadata);
-        let own = Arc::clone(&self.scrapes).respond(request.clone()).await;
-        let mut gathered = ClusterResponse { merged: vec![own.scraped_by(self.node.id())], warnings: Vec::new() };
-        for (node, response) in self.node.local.locator.request_from_others(request, &memory).await {
-            match response {
-                Ok(TargetResponse::Failed(reason)) | Err(reason) => {
-                    warn!(node = %worker_of(node), reason, "cannot get the targets of another node, the response is incomplete");
-                    gathered.warnings.push(format!("the targets of node {} are missing: {reason}", worker_of(node)));
+    fn request_from_all<'a>(
+        &'a self,
+        request: &'a TargetRequest,
+    ) -> BoxFuture<'a, ClusterResponse<Vec<TargetResponse>>> {
+        Box::pin(async move {
+            let memory = self.memory.account(MemoryKind::Metadata);
+            let own = Arc::clone(&self.scrapes).respond(request.clone()).await;
+            let mut gathered = ClusterResponse { merged: vec![own.scraped_by(self.node.id())], warnings: Vec::new() };
+            for (node, response) in self.node.local.locator.request_from_others(request, &memory).await {
+                match response {
+                    Ok(TargetResponse::Failed(reason)) | Err(reason) => {
+                        warn!(node = %worker_of(node), reason, "cannot get the targets of another node, the response is incomplete");
+                        gathered
+                            .warnings
+                            .push(format!("the targets of node {} are missing: {reason}", worker_of(node)));
+                    }
+                    Ok(response) => gathered.merged.push(response.scraped_by(node)),
                 }
-                Ok(response) => gathered.merged.push(response.scraped_by(node)),
             }
-        }
-        gathered
+            gathered
+        })
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use pharos_cluster::meta::Documents;
 use pharos_cluster::tenant_ids;
@@ -166,24 +166,28 @@ impl TenantLimits {
     }
 
     /// Tells the other nodes what this one has accepted, until the future is dropped.
-    pub async fn report(self: Arc<Self>, locator: PartitionLocator) {
-        loop {
-            self.changed.notified().await;
-            tokio::time::sleep(REPORT_INTERVAL).await;
-            let report = self.buckets.lock().take_report(|tenant| self.of(tenant).rates(), self.clock.monotonic());
-            if report.is_empty() {
-                continue;
+    pub fn report(self: Arc<Self>, locator: PartitionLocator) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                self.changed.notified().await;
+                tokio::time::sleep(REPORT_INTERVAL).await;
+                let report = self.buckets.lock().take_report(|tenant| self.of(tenant).rates(), self.clock.monotonic());
+                if report.is_empty() {
+                    continue;
+                }
+                let topology = locator.topology.latest();
+                let others =
+                    topology.current_members().map(|member| member.spec.id).filter(|node| *node != locator.own);
+                let others = locator.liveness.filter_alive(others);
+                let peers = locator.peers().clone();
+                let request = RatesRequest(report);
+                // A slow node must not delay the next report to the others. A lost report only lets a tenant write more.
+                tokio::spawn(async move {
+                    join_all(others.into_iter().map(|node| client::call(&*peers, node, &request, REPORT_TIMEOUT)))
+                        .await;
+                });
             }
-            let topology = locator.topology.latest();
-            let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != locator.own);
-            let others = locator.liveness.filter_alive(others);
-            let peers = locator.peers().clone();
-            let request = RatesRequest(report);
-            // A slow node must not delay the next report to the others. A lost report only lets a tenant write more.
-            tokio::spawn(async move {
-                join_all(others.into_iter().map(|node| client::call(&*peers, node, &request, REPORT_TIMEOUT))).await;
-            });
-        }
+        })
     }
 
     /// Runs `change` if the tenant has a rate limit.

@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{Clock, NodeId, TenantId};
 use pharos_replica::local_partitions::LocalPartitions;
@@ -90,30 +91,32 @@ pub struct UsageSource {
 
 impl UsageSource {
     /// Returns the usage of one tenant, or of all that have series or write.
-    pub async fn collect(&self, only: Option<&TenantId>) -> ClusterUsage {
-        let (reports, mut warnings) = self.reports(only).await;
-        let mut merged = BTreeMap::<String, TenantUsage>::new();
-        let mut partitions = BTreeMap::new();
-        for (_, report) in reports {
-            // During an election, two nodes may report the same partition.
-            partitions.extend(report.partitions);
-            for (tenant, rate) in report.rates {
-                merged.entry(tenant).or_default().ingestion_rate += rate;
+    pub fn collect<'a>(&'a self, only: Option<&'a TenantId>) -> BoxFuture<'a, ClusterUsage> {
+        Box::pin(async move {
+            let (reports, mut warnings) = self.reports(only).await;
+            let mut merged = BTreeMap::<String, TenantUsage>::new();
+            let mut partitions = BTreeMap::new();
+            for (_, report) in reports {
+                // During an election, two nodes may report the same partition.
+                partitions.extend(report.partitions);
+                for (tenant, rate) in report.rates {
+                    merged.entry(tenant).or_default().ingestion_rate += rate;
+                }
+                for (tenant, rate) in report.rule_rates {
+                    merged.entry(tenant).or_default().rule_rate += rate;
+                }
             }
-            for (tenant, rate) in report.rule_rates {
-                merged.entry(tenant).or_default().rule_rate += rate;
+
+            let missing = self.local.partitions().count().saturating_sub(partitions.len());
+            if missing > 0 {
+                warnings.push(format!("no leader has reported for {missing} of the partitions, so series are missing"));
             }
-        }
 
-        let missing = self.local.partitions().count().saturating_sub(partitions.len());
-        if missing > 0 {
-            warnings.push(format!("no leader has reported for {missing} of the partitions, so series are missing"));
-        }
-
-        for (tenant, counts) in partitions.into_values().flatten() {
-            merged.entry(tenant).or_default().counts.add(&counts);
-        }
-        ClusterUsage { tenants: merged, has_all_series: missing == 0, warnings }
+            for (tenant, counts) in partitions.into_values().flatten() {
+                merged.entry(tenant).or_default().counts.add(&counts);
+            }
+            ClusterUsage { tenants: merged, has_all_series: missing == 0, warnings }
+        })
     }
 
     /// Returns the refusals of one tenant, or of all.
@@ -158,15 +161,17 @@ impl UsageSource {
     }
 
     /// Returns the mean charge for a series of the tenant in this node's heads, if they have any.
-    pub async fn bytes_per_series(&self, tenant: &TenantId) -> Option<u64> {
-        let stores = self.local.stores.all();
-        let tenant = tenant.clone();
-        off_thread(move || {
-            let charges = stores.iter().filter_map(|(_, store)| store.series_charge(&tenant));
-            let (bytes, series) = charges.fold((0_u64, 0_u64), |sum, charge| (sum.0 + charge.0, sum.1 + charge.1));
-            bytes.checked_div(series)
+    pub fn bytes_per_series<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, Option<u64>> {
+        Box::pin(async move {
+            let stores = self.local.stores.all();
+            let tenant = tenant.clone();
+            off_thread(move || {
+                let charges = stores.iter().filter_map(|(_, store)| store.series_charge(&tenant));
+                let (bytes, series) = charges.fold((0_u64, 0_u64), |sum, charge| (sum.0 + charge.0, sum.1 + charge.1));
+                bytes.checked_div(series)
+            })
+            .await
         })
-        .await
     }
 
     pub(crate) fn serve_peers(&self, handlers: &Handlers) {

@@ -14,7 +14,7 @@ use super::table::{plain, shown, time};
 /// Rebuilds the shipped heads below the temporary directory.
 pub(crate) async fn rehearse(bucket: &Bucket, is_deep: bool, key_file: Option<&Path>) -> anyhow::Result<Report> {
     let scratch = std::env::temp_dir().join(format!("pharos-verify-{:016x}", RandomState::new().hash_one(())));
-    Ok(Box::pin(Rehearsal { bucket, is_deep, key_file, files: Arc::new(Disk), scratch: &scratch }.run()).await?)
+    Ok(Rehearsal { bucket, is_deep, key_file, files: Arc::new(Disk), scratch: &scratch }.run().await?)
 }
 
 pub(crate) fn table_of_holes(holes: &[Hole]) -> String {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pharos_cluster::meta::{DocumentError, Documents, MetaError, RETENTION_RECORD_DOCUMENT};
 use pharos_model::causes::with_causes;
 use pharos_model::clock::Certainty;
@@ -80,21 +81,23 @@ impl RetentionCoordinator {
         Self { retention, local, clock, notice_ms, is_catching_up, is_founder }
     }
 
-    pub async fn run(self) {
-        let mut documents = self.local.cluster.meta().documents();
-        loop {
-            let outcome = self.step().await;
-            self.show(outcome.as_ref().err());
-            if let Err(error @ RetentionError::Measure(_)) = outcome {
-                warn!(error = with_causes(&error), "a change of the retention waits, retrying");
-                sleep(MEASURE_RETRY_PAUSE).await;
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut documents = self.local.cluster.meta().documents();
+            loop {
+                let outcome = self.step().await;
+                self.show(outcome.as_ref().err());
+                if let Err(error @ RetentionError::Measure(_)) = outcome {
+                    warn!(error = with_causes(&error), "a change of the retention waits, retrying");
+                    sleep(MEASURE_RETRY_PAUSE).await;
+                }
+                tokio::select! {
+                    Ok(()) = documents.changed() => {}
+                    () = self.retention.changed.notified() => {}
+                    () = pharos_tick::tick(CHECK_INTERVAL) => {}
+                }
             }
-            tokio::select! {
-                Ok(()) = documents.changed() => {}
-                () = self.retention.changed.notified() => {}
-                () = pharos_tick::tick(CHECK_INTERVAL) => {}
-            }
-        }
+        })
     }
 
     /// Returns the state of the retention as this node knows it. It needs no quorum.

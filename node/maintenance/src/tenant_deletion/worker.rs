@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use pharos_cluster::meta::{MetaError, TenantDeletion};
 use pharos_model::causes::with_causes;
 use pharos_model::{NodeId, PartitionId, TenantId};
@@ -66,37 +66,40 @@ impl Worker {
         Self { local, closed_for: delete_delay.min(CLOSED_MAX), closed_at: HashMap::new() }
     }
 
-    pub async fn run(mut self) {
-        let mut has_markers = false;
-        let mut was_failing = false;
-        loop {
-            pharos_tick::tick(CHECK_INTERVAL).await;
-            if !self.local.cluster.meta_group().status().is_leader {
-                self.closed_at.clear();
-                continue;
-            }
+    pub fn run(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut has_markers = false;
+            let mut was_failing = false;
+            loop {
+                pharos_tick::tick(CHECK_INTERVAL).await;
+                if !self.local.cluster.meta_group().status().is_leader {
+                    self.closed_at.clear();
+                    continue;
+                }
 
-            if !has_markers {
-                // An outage of the store is reported elsewhere.
-                let taken = self.take_over_markers().await;
-                has_markers = taken.map_err(|error| debug!(%error, "cannot apply the deletions in the store")).is_ok();
-            }
+                if !has_markers {
+                    // An outage of the store is reported elsewhere.
+                    let taken = self.take_over_markers().await;
+                    has_markers =
+                        taken.map_err(|error| debug!(%error, "cannot apply the deletions in the store")).is_ok();
+                }
 
-            let mut is_failing = false;
-            for (tenant, deletion) in deletion_markers::in_progress(&self.local.cluster.meta().deletions()) {
-                if let Err(error) = Box::pin(self.step(&tenant, deletion)).await {
-                    is_failing = true;
-                    if !was_failing {
-                        warn!(%tenant, error = with_causes(&error), "cannot finish deleting a tenant yet, retrying");
+                let mut is_failing = false;
+                for (tenant, deletion) in deletion_markers::in_progress(&self.local.cluster.meta().deletions()) {
+                    if let Err(error) = Box::pin(self.step(&tenant, deletion)).await {
+                        is_failing = true;
+                        if !was_failing {
+                            warn!(%tenant, error = with_causes(&error), "cannot finish deleting a tenant yet, retrying");
+                        }
                     }
                 }
-            }
-            was_failing = is_failing;
+                was_failing = is_failing;
 
-            if is_failing || !has_markers {
-                sleep(RETRY_PAUSE).await;
+                if is_failing || !has_markers {
+                    sleep(RETRY_PAUSE).await;
+                }
             }
-        }
+        })
     }
 
     /// Applies the deletions that the metadata has missed, as after a recovery from a node that lagged.

@@ -91,7 +91,7 @@ impl Batch {
         let written = self.series.values().flat_map(BTreeMap::values).filter(|it| **it != NewValue::Removed).count();
         let series = self.series.into_iter();
         let series = series.map(|(labels, values)| ReplacedSeries { labels, samples: values.into_iter().collect() });
-        match Box::pin(pass.app.node.admin().replace_samples(pass.tenant, series.collect())).await {
+        match pass.app.node.admin().replace_samples(pass.tenant, series.collect()).await {
             Ok(()) => Ok(written as u64),
             Err(ReplaceFailure::Unavailable(reason)) => Err(ReplayError::Unavailable(reason)),
             Err(ReplaceFailure::Refused(reason)) => Err(ReplayError::Failed(reason)),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use pharos_model::{Feature, NodeId};
 use pharos_replica::peers::{Handlers, client, rejected};
 use pharos_replica::{empty_message, peer_request};
@@ -31,23 +31,25 @@ peer_request!(ReportRequest: Call(MemoryReport) -> Report);
 
 impl MemoryGuard {
     /// Renews the plan until the future is dropped. Fails if a measurement panics.
-    pub async fn run(self: Arc<Self>) -> Result<(), JoinError> {
-        let mut next_exchange = Instant::now();
-        let mut is_wanted = false;
-        loop {
-            let mut reports = Vec::new();
-            if is_wanted || Instant::now() >= next_exchange || !self.has_ample_room() {
-                next_exchange = pharos_tick::next_tick(AMPLE_PAUSE);
-                self.rounds.send_modify(|rounds| rounds.begun += 1);
-                reports = self.fetch_reports().await;
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, Result<(), JoinError>> {
+        Box::pin(async move {
+            let mut next_exchange = Instant::now();
+            let mut is_wanted = false;
+            loop {
+                let mut reports = Vec::new();
+                if is_wanted || Instant::now() >= next_exchange || !self.has_ample_room() {
+                    next_exchange = pharos_tick::next_tick(AMPLE_PAUSE);
+                    self.rounds.send_modify(|rounds| rounds.begun += 1);
+                    reports = self.fetch_reports().await;
+                }
+                let guard = Arc::clone(&self);
+                pharos_blocking::spawn(move || guard.measure(reports)).await?;
+                self.rounds.send_modify(|rounds| rounds.finished = rounds.begun);
+                let earliest = Instant::now() + PAUSE_MIN;
+                is_wanted = timeout_at(pharos_tick::next_tick(PAUSE_MAX), self.wanted.notified()).await.is_ok();
+                sleep_until(earliest).await;
             }
-            let guard = Arc::clone(&self);
-            pharos_blocking::spawn(move || guard.measure(reports)).await?;
-            self.rounds.send_modify(|rounds| rounds.finished = rounds.begun);
-            let earliest = Instant::now() + PAUSE_MIN;
-            is_wanted = timeout_at(pharos_tick::next_tick(PAUSE_MAX), self.wanted.notified()).await.is_ok();
-            sleep_until(earliest).await;
-        }
+        })
     }
 
     /// Starts serving reports, lookups and counts of series to other nodes.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, StringList, TenantId, TimeRange, TimestampMs};
 
@@ -16,69 +17,79 @@ use crate::read::{CancelCheck, ReadError, SelectRequest, run_blocking, run_block
 
 impl PartitionReader {
     /// Returns the label names of the matching series in several partitions, as sorted lists.
-    pub async fn label_names(
+    pub fn label_names<'a>(
         readers: Vec<Self>,
-        request: &SelectRequest,
-        limits: &LookupLimits,
-    ) -> Result<Vec<StringList>, LookupError> {
-        let quickly = |partition: &Partition, budget: &mut QuickBudget| partition.try_label_names(request, budget);
-        let heads = Self::of_heads(&readers, request, quickly, Partition::label_names).await?;
-        let names = Self::of_files(&readers, request, limits, || Names::new(limits.results_max)).await?;
-        Ok(with_files(heads, &names.0.found))
+        request: &'a SelectRequest,
+        limits: &'a LookupLimits,
+    ) -> BoxFuture<'a, Result<Vec<StringList>, LookupError>> {
+        Box::pin(async move {
+            let quickly = |partition: &Partition, budget: &mut QuickBudget| partition.try_label_names(request, budget);
+            let heads = Self::of_heads(&readers, request, quickly, Partition::label_names).await?;
+            let names = Self::of_files(&readers, request, limits, || Names::new(limits.results_max)).await?;
+            Ok(with_files(heads, &names.0.found))
+        })
     }
 
     /// Returns the values of one label among the matching series in several partitions, as sorted lists.
-    pub async fn label_values(
+    pub fn label_values<'a>(
         readers: Vec<Self>,
-        name: &str,
-        request: &SelectRequest,
-        limits: &LookupLimits,
-    ) -> Result<Vec<StringList>, LookupError> {
-        let label: Arc<str> = name.into();
-        let quickly =
-            |partition: &Partition, budget: &mut QuickBudget| partition.try_label_values(name, request, budget);
-        let of_head = move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
-            partition.label_values(&label, request, caller)
-        };
-        let heads = Self::of_heads(&readers, request, quickly, of_head).await?;
-        let values = Self::of_files(&readers, request, limits, || Values::new(name.into(), limits.results_max)).await?;
-        Ok(with_files(heads, &values.texts.found))
+        name: &'a str,
+        request: &'a SelectRequest,
+        limits: &'a LookupLimits,
+    ) -> BoxFuture<'a, Result<Vec<StringList>, LookupError>> {
+        Box::pin(async move {
+            let label: Arc<str> = name.into();
+            let quickly =
+                |partition: &Partition, budget: &mut QuickBudget| partition.try_label_values(name, request, budget);
+            let of_head = move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
+                partition.label_values(&label, request, caller)
+            };
+            let heads = Self::of_heads(&readers, request, quickly, of_head).await?;
+            let values =
+                Self::of_files(&readers, request, limits, || Values::new(name.into(), limits.results_max)).await?;
+            Ok(with_files(heads, &values.texts.found))
+        })
     }
 
     /// Returns sorted label sets of the matching series in several partitions, up to the limit.
-    pub async fn series(
+    pub fn series<'a>(
         readers: Vec<Self>,
-        request: &SelectRequest,
-        limits: &LookupLimits,
-    ) -> Result<BTreeSet<LabelSet>, LookupError> {
-        let limit = limits.results_max;
-        // One sample shows that a series exists, and the newest needs no decoding. A series without samples has the
-        // earliest possible time as its newest.
-        let mut newest = SelectRequest { newest_only: true, ..request.clone() };
-        newest.range.start_ms = newest.range.start_ms.max(TimestampMs::MIN + 1);
+        request: &'a SelectRequest,
+        limits: &'a LookupLimits,
+    ) -> BoxFuture<'a, Result<BTreeSet<LabelSet>, LookupError>> {
+        Box::pin(async move {
+            let limit = limits.results_max;
+            // One sample shows that a series exists, and the newest needs no decoding. A series without samples has the
+            // earliest possible time as its newest.
+            let mut newest = SelectRequest { newest_only: true, ..request.clone() };
+            newest.range.start_ms = newest.range.start_ms.max(TimestampMs::MIN + 1);
 
-        let quickly = |partition: &Partition, budget: &mut QuickBudget| partition.try_series(&newest, limit, budget);
-        let of_head = move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
-            partition.series(request, limit, caller)
-        };
-        let heads = Self::of_heads(&readers, &newest, quickly, of_head).await?;
+            let quickly =
+                |partition: &Partition, budget: &mut QuickBudget| partition.try_series(&newest, limit, budget);
+            let of_head = move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
+                partition.series(request, limit, caller)
+            };
+            let heads = Self::of_heads(&readers, &newest, quickly, of_head).await?;
 
-        let mut series = Self::of_files(&readers, request, limits, || Series::new(limit)).await?.found;
-        series.append(&mut heads.into_iter().flatten().collect());
-        while series.len() > limit {
-            series.pop_last();
-        }
-        Ok(series)
+            let mut series = Self::of_files(&readers, request, limits, || Series::new(limit)).await?.found;
+            series.append(&mut heads.into_iter().flatten().collect());
+            while series.len() > limit {
+                series.pop_last();
+            }
+            Ok(series)
+        })
     }
 
     /// Counts the matching series of the head, for all labels or for those with one of `names`.
-    pub async fn count_by_label(
+    pub fn count_by_label(
         &self,
         request: SelectRequest,
         names: Option<Vec<String>>,
-    ) -> Result<SeriesCounts, ReadError> {
-        let partition = Arc::clone(&self.partition);
-        run_blocking_cancellable(move |caller| partition.count_by_label(&request, names.as_deref(), caller)).await
+    ) -> BoxFuture<'_, Result<SeriesCounts, ReadError>> {
+        Box::pin(async move {
+            let partition = Arc::clone(&self.partition);
+            run_blocking_cancellable(move |caller| partition.count_by_label(&request, names.as_deref(), caller)).await
+        })
     }
 
     /// Adds the bytes that each metric's samples in the range take in raw data files. A file that reaches beyond the

@@ -61,5 +61,5 @@ async fn send(server: &Server, changes: &BTreeMap<Key, Option<u64>>) -> Result<(
     }
 
     let series = series.into_iter().map(|(labels, samples)| ReplacedSeries { labels, samples }).collect();
-    Box::pin(server.node.admin().replace_samples(&tenant_id(first.sender.tenant), series)).await
+    server.node.admin().replace_samples(&tenant_id(first.sender.tenant), series).await
 }

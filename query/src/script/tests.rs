@@ -135,7 +135,9 @@ fn scripts_pass_on_stores(mut schedule: impl FnMut() -> Schedule) {
 fn lacks_a_hint(failure: &Failure) -> bool {
     let without = |text: &str| text.replace("/NotCounterReset", "").replace("/Unknown", "");
     let warned = failure.expected.contains("conflicting counter resets during histogram aggregation");
-    without(&failure.expected) == without(&failure.got) || (warned && failure.got == "[]")
+    // A range can cross the boundary of an era that its middle step alone does not.
+    let got = failure.got.trim_end_matches(" (as a range)");
+    without(&failure.expected) == without(got) || (warned && failure.got == "[]")
 }
 
 #[test]

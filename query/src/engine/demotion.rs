@@ -12,6 +12,7 @@ use pharos_model::TenantId;
 use super::gate::Class;
 use super::tenant_load::TenantLoads;
 use super::{Engine, RegisteredQuery};
+use crate::priority::Priority;
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// A query that is older than these checks take keeps its priority, so that little work is lost.
@@ -28,7 +29,7 @@ impl Engine {
         if let Some(loads) = self.loads_for(query).filter(|loads| loads.is_shared()) {
             for _ in 0..CHECKS_MAX {
                 tokio::time::sleep(CHECK_EVERY).await;
-                let has_normal_priority = query.listed.runs() && !query.is_background.load(Ordering::Relaxed);
+                let has_normal_priority = query.listed.runs() && query.priority() != Priority::Background;
                 if has_normal_priority && loads.is_busy(tenant, self.clock.monotonic()) {
                     self.metrics.demotions.inc();
                     return query.is_demoted.store(true, Ordering::Relaxed);

@@ -4,7 +4,6 @@
 //! if the client stops reading.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -23,6 +22,7 @@ use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
 use crate::memory::MemoryWaits;
+use crate::priority::Priority;
 use crate::resolution::Resolution;
 use crate::sql::{Catalog, Format, Host, Job, Output, OutputSender, PromqlCall, SqlContext};
 use crate::value::{QueryOutcome, QueryStats};
@@ -125,7 +125,7 @@ impl Statement {
         let SqlRequest { tenant, text, rows_max, format, .. } = request;
         let threads = engine.options.parallelism.max(1);
         let job = Job { text: text.clone(), now_ms: times.start_ms, rows_max: *rows_max, format: *format, threads };
-        let is_background = registered.is_background.load(Ordering::Relaxed);
+        let is_background = registered.priority() == Priority::Background;
         let demoted = async {
             if !is_background {
                 engine.demote_if_busy(registered, tenant).await;

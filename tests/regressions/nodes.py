@@ -47,8 +47,10 @@ def status(server: Server) -> dict:
 
 
 def unshipped_seconds(server: Server) -> float:
-    partitions = server.data("/api/v1/status/shipping")["partitions"]
-    return max((float(partition["unshipped_age_seconds"]) for partition in partitions), default=math.inf)
+    """Returns infinity while the age of any partition is unknown."""
+    response = json.loads(server.ask("GET", "/api/v1/status/shipping")[1])
+    is_unknown = any("no leader has reported" in warning for warning in response.get("warnings", []))
+    return math.inf if is_unknown else float(response["data"]["unshipped_age_seconds"])
 
 
 def wait_until_shipped(server: Server) -> None:

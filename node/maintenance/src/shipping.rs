@@ -86,7 +86,9 @@ pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
 fn report(local: &LocalPartitions) -> ShippingReport {
     // The shipper of a former leader runs on for a moment, and knows nothing of the newest samples.
     let led = local.shippers.statuses().into_iter().filter(|(partition, _)| local.led_partition(*partition).is_some());
-    let partitions = led.map(|(partition, status)| PartitionShipping {
+    // A missing partition gets a warning, whereas an age that is too low would claim that samples are safe.
+    let known = led.filter(|(_, status)| !status.is_preliminary);
+    let partitions = known.map(|(partition, status)| PartitionShipping {
         partition: partition.0,
         unshipped_age_seconds: status.unshipped_age.as_secs_f64(),
         error: status.error,

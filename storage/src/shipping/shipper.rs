@@ -47,6 +47,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct ShippingStatus {
     /// The time since the oldest change that may not be in the object store was applied. Zero if there is none.
     pub unshipped_age: Duration,
+    /// Whether a new leader has yet to find out what earlier leaders left unshipped. The age may then be too low.
+    pub is_preliminary: bool,
     /// The reason why the last attempt failed, if it did.
     pub error: Option<String>,
     /// The evidence that the store is newer than the partition.
@@ -76,6 +78,8 @@ struct Progress {
     shipped: Option<u64>,
     /// The monotonic time up to which all changes are in the object store.
     caught_up_ms: i64,
+    /// Whether `caught_up_ms` is still just the start of this leadership.
+    is_preliminary: bool,
     error: Option<String>,
     foreign: Option<ForeignObject>,
     /// Whether the partition is known to have the commands of the chains of earlier leaders.
@@ -125,7 +129,7 @@ impl Shipper {
         leadership: Arc<dyn Leadership>,
         context: Arc<ShippingContext>,
     ) -> Self {
-        let progress = watch::Sender::new(Progress { caught_up_ms: context.monotonic_ms(), ..Progress::default() });
+        let progress = Progress { caught_up_ms: context.monotonic_ms(), is_preliminary: true, ..Progress::default() };
         let work = Mutex::default();
         let awaited = AtomicU64::new(0);
         let wake = Notify::new();
@@ -137,7 +141,7 @@ impl Shipper {
             context,
             work,
             receipt: Mutex::default(),
-            progress,
+            progress: watch::Sender::new(progress),
             awaited,
             wake,
         }
@@ -182,11 +186,11 @@ impl Shipper {
     }
 
     pub fn status(&self) -> ShippingStatus {
-        let Progress { shipped, caught_up_ms, error, foreign, .. } = self.progress.latest();
+        let Progress { shipped, caught_up_ms, is_preliminary, error, foreign, .. } = self.progress.latest();
         let is_behind = shipped != Some(self.partition.recorder().end());
         // Zero must mean that all is shipped.
         let age_ms = if is_behind { self.context.monotonic_ms().saturating_sub(caught_up_ms).max(1) } else { 0 };
-        ShippingStatus { unshipped_age: Duration::from_millis(age_ms as u64), error, foreign }
+        ShippingStatus { unshipped_age: Duration::from_millis(age_ms as u64), is_preliminary, error, foreign }
     }
 
     fn interval(&self) -> Option<Duration> {
@@ -293,7 +297,10 @@ impl Shipper {
             Some(until_ms) => Some(until_ms),
             None => self.look(oldest_sample_ms).await?,
         };
-        since_ms.into_iter().for_each(|since_ms| self.record_unshipped_since(since_ms));
+        match since_ms {
+            Some(since_ms) => self.record_unshipped_since(since_ms),
+            None => self.progress.send_modify(|progress| progress.is_preliminary = false),
+        }
         work.has_surveyed = listing.is_ok();
         listing.map(drop)
     }
@@ -319,14 +326,21 @@ impl Shipper {
     }
 
     fn record_shipped(&self, position: u64, caught_up_ms: i64) {
-        self.progress
-            .send_modify(|progress| (progress.shipped, progress.caught_up_ms) = (Some(position), caught_up_ms));
+        self.record_progress(Some(position), caught_up_ms);
     }
 
     fn record_unshipped_since(&self, since_ms: TimestampMs) {
         let age_ms = self.context.clock.now_ms().saturating_sub(since_ms).max(0);
         let caught_up_ms = self.context.monotonic_ms().saturating_sub(age_ms);
-        self.progress.send_modify(|progress| (progress.shipped, progress.caught_up_ms) = (None, caught_up_ms));
+        self.record_progress(None, caught_up_ms);
+    }
+
+    fn record_progress(&self, shipped: Option<u64>, caught_up_ms: i64) {
+        self.progress.send_modify(|progress| {
+            progress.shipped = shipped;
+            progress.caught_up_ms = caught_up_ms;
+            progress.is_preliminary = false;
+        });
     }
 
     fn id(&self) -> PartitionId {

@@ -120,8 +120,10 @@ async fn a_new_leader_inherits_the_age() {
     first.clock.advance(5 * INTERVAL);
 
     let second = first.successor(2, |_| {});
+    assert!(second.shipper.status().is_preliminary);
     second.node.faults.reject(Operation::List, "wal-v1");
     second.shipper.step().await;
+    assert!(!second.shipper.status().is_preliminary);
     assert_eq!(second.age(), 5 * INTERVAL + Duration::from_secs(1), "all of the head may be missing");
     second.node.faults.clear();
     second.node.faults.reject_writes();

@@ -6,10 +6,11 @@ import shutil
 import signal
 import subprocess
 import threading
+import time
 
 import pytest
 from mocks import CLAIM, STATIC_KEYS, ListedStore, Response, environment, mock_fixture  # noqa: F401
-from nodes import start_with
+from nodes import start_with, unshipped_seconds
 from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, compressed, metric, minutes, now, output, push_document, run, series, total, url, write
 from servers import WRITE_HEADERS, eventually
 from terminal import PROMPT, check_guards, start_on_terminal
@@ -440,6 +441,32 @@ def test_a_wal_that_was_deleted_because_shipping_is_off_is_not_missed(group, pha
     # The write of a former leader arrives late.
     (store / "state/shipped/00000").write_bytes(delayed)
     output(pharos, "backup", "verify", store, "--accept-doubts")
+
+
+def test_a_new_leader_that_waits_for_the_store_does_not_understate_what_is_unshipped(group, pharos, mock):
+    """Until the store had responded, the age was counted from the election."""
+    store, has_restarted, is_listing, may_list = ListedStore(), threading.Event(), threading.Event(), threading.Event()
+
+    def respond(request):
+        if has_restarted.is_set() and request.query.get("prefix", "").startswith("p/wal-v1/00000"):
+            is_listing.set()
+            may_list.wait(60)
+        return store(request)
+
+    variables = environment(group.folder, mock(respond), **STATIC_KEYS)
+    node = group.pharos(pharos, ONE_PARTITION, "--object-store=s3://right/p", environment=variables).ready()
+    write(node, series("m", [now()]))
+    wait_shipped(node)
+    write(node, series("later", [now()]))
+    written = time.monotonic()
+    node.kill()
+
+    has_restarted.set()
+    start_with(node).ready()
+    assert is_listing.wait(30)
+    assert time.monotonic() - written <= unshipped_seconds(node)
+    may_list.set()
+    wait_shipped(node)
 
 
 def test_giving_back_keeps_a_first_manifest_from_just_before_the_takeover(group, pharos, mock):

@@ -91,6 +91,8 @@ def overload(quota: Quota, nodes: list[Server], request: Request, interval_secon
         ended_ms = now()
         quota.lift()
 
+    # Workers go on refusing queries for a few seconds after the overload.
+    eventually("the shedding ends", lambda: not any(metric(node, "pharos_overload_level") for node in nodes), 90)
     eventually("a later evaluation is stored", lambda: total(nodes[0], "timestamp(pods_0)") * 1000 > ended_ms, 90)
     window = f"[{intervals * interval_seconds}s]"
     stored = {"scrapes": f"min(sum_over_time(up{window}))", "evaluations": f"sum_over_time(pods_0{window}) / {PODS}"}

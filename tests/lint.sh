@@ -23,8 +23,8 @@ sources -name '*.rs' | xargs awk '/^[ \t]*\/\/[\/!] *```/ && (open = !open) && !
 
 skip_without "script lints" mypy ruff shellcheck
 sources -name '*.sh' | xargs shellcheck --severity=warning --external-sources .ci/run
-sources -name '*.py' | xargs ruff check --no-cache --quiet --select E4,E7,E9,F
+sources -name '*.py' | xargs ruff check --target-version py315 --no-cache --quiet --select E4,E7,E9,F
 # Scripts that are not part of a test or a measurement must annotate their functions, because mypy checks only those.
 sources -name '*.py' -not -path '*tests/*' -not -path 'deploy/kubernetes/*' -not -path benches/protocols.py |
-	xargs ruff check --no-cache --quiet --select ANN0,ANN2
+	xargs ruff check --target-version py315 --no-cache --quiet --select ANN0,ANN2
 sources -name '*.py' -not -name conftest.py | xargs mypy --config-file .config/mypy.ini

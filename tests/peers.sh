@@ -18,7 +18,7 @@ debian_packages=(
 	chromium curl faketime mount openssl procps python3-venv shellcheck util-linux xz-utils
 )
 # The Prometheus client imports pandas for its metric classes, but only its `dataframe` extra depends on pandas.
-python_packages=(adbc-driver-flightsql cramjam duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pytest pytest-xdist ruff==0.17.8 mypy==2.5.0)
+python_packages=(adbc-driver-flightsql cramjam duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pytest pytest-xdist ruff==0.17.9 mypy==2.5.0)
 command -v systemd-analyze >/dev/null || debian_packages+=(systemd)
 
 case "${1:-}" in

@@ -202,7 +202,7 @@ test-regressions: $(if $(PHAROS),,debug)
 
 # This runs clippy and rustdoc. It shares the tests' build folder, but has its own target folder so that no program is replaced.
 LINT = RUSTC_WORKSPACE_WRAPPER=$(abspath tests/lint-crate.sh) CARGO_BUILD_BUILD_DIR=$(abspath $(TARGET)) \
-	$(CARGO) build --target-dir $(TARGET)/lint --workspace --features pharos-fuzz/targets
+	$(CARGO) build --keep-going --target-dir $(TARGET)/lint --workspace --features pharos-fuzz/targets
 # `--all-targets` leaves out the upgrade test, because it has `test = false`.
 lint-crates:
 	$(LINT) --all-targets

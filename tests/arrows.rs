@@ -168,6 +168,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster",
             "config",
             "fs",
+            "http-client",
             "ingest",
             "maintenance",
             "memory",

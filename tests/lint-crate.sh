@@ -16,6 +16,8 @@ esac
 
 shared_args=()
 compiler_args=()
+# Cargo gives the files of a program no suffix.
+suffix=""
 while [ $# -gt 0 ]; do
 	case "$1" in
 	--emit=*) ;;

@@ -112,7 +112,7 @@ impl SeriesCache {
     /// Starts a new generation. [`Self::maintain`] then evicts the entries that were not used in the previous one.
     pub fn advance_generation(&self) {
         let next = |generation: u8| Some(generation.checked_add(1).unwrap_or(1));
-        self.generation.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).expect("the closure always answers");
+        self.generation.try_update(Ordering::Relaxed, Ordering::Relaxed, next).expect("the closure always answers");
     }
 
     /// Sweeps one shard if it is due, so that no single caller waits for the whole cache.

@@ -123,7 +123,7 @@ fn blocks_come_from_a_bucket_and_leave_no_download() {
     [&store, &downloads].into_iter().for_each(|folder| std::fs::create_dir(folder).unwrap());
     let Some(service) = Seaweed::start(&store) else { return };
     let environment = environment(service.address).map(|(name, value)| (name.to_owned(), value));
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = pharos_http_client::crypto_provider().install_default();
     let metrics = ObjectMetrics::register(&Registry::new()).unwrap();
     let bucket = Bucket::open("s3://test/thanos", environment.clone(), Arc::new(Disk), metrics).unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {

@@ -124,7 +124,7 @@ pub(crate) fn base64_decode(_: &Environment<'_>, arguments: &[Value]) -> Outcome
     let encoded: String = text(&arguments[0]).split(['\r', '\n']).collect();
     let bytes = URL_SAFE.decode(&encoded).map_err(|error| {
         let at = match error {
-            DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol(at, _) => at,
+            DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol { offset: at, .. } => at,
             DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => encoded.len(),
         };
         Stop::failed(format!("illegal base64 data at input byte {at}"))
@@ -146,9 +146,9 @@ pub(crate) fn dict(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
         return Err(Stop::failed("dict requires an even number of arguments"));
     }
     let mut entries = BTreeMap::new();
-    for pair in arguments.chunks_exact(2) {
-        let Value::Text(key) = &pair[0] else { return Err(Stop::failed("dict keys must be strings")) };
-        entries.insert(key.to_string(), pair[1].clone());
+    for [key, value] in arguments.as_chunks().0 {
+        let Value::Text(key) = key else { return Err(Stop::failed("dict keys must be strings")) };
+        entries.insert(key.to_string(), value.clone());
     }
     Map::checked(entries)
 }

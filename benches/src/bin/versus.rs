@@ -166,6 +166,7 @@ struct Arguments {
 
 #[tokio::main]
 async fn main() -> Result<()> {
+    #[expect(deprecated, reason = "Pharos uses ring too")]
     rustls::crypto::ring::default_provider().install_default().expect("the first and only provider");
     let arguments = Arguments::parse();
     let mut kinds = Vec::new();

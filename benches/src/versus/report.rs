@@ -38,7 +38,7 @@ pub fn print(title: &str, figures: &[Figure]) {
     let peers: BTreeSet<Kind> = figures.iter().flat_map(|figure| figure.values.keys().copied()).collect();
     let peers: Vec<Kind> = peers.into_iter().filter(|kind| *kind != Kind::Pharos).collect();
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN);
+    table.load_style(presets::ASCII_MARKDOWN);
     let names = peers.iter().map(|kind| kind.name().to_owned());
     let ratios = peers.iter().map(|kind| format!("/ {}", kind.name()));
     table.set_header(["figure", "unit", "pharos"].map(str::to_owned).into_iter().chain(names).chain(ratios));

@@ -178,7 +178,7 @@ impl Certificate {
 
 impl Configs {
     fn new(options: &TlsOptions) -> Result<Self, TlsError> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = provider();
         let chain = certificates("certificate", &options.cert)?;
         let key = PrivateKeyDer::from_pem_slice(&options.key)
             .map_err(|error| TlsError::Pem { what: "key", reason: error.to_string() })?;
@@ -203,7 +203,7 @@ impl Configs {
 
     /// Runs the checks of both sides of a handshake on this node's own certificate.
     fn verify(&self, address: &str) -> Result<(), TlsError> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = provider();
         let (own, intermediates) = self.chain.split_first().expect("an empty chain is not loaded");
         let parsed = ParsedCertificate::try_from(own).map_err(untrusted)?;
         // Handshakes use the system's clock too.
@@ -279,6 +279,11 @@ fn certificates(what: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'st
         return Err(TlsError::Pem { what, reason: "there is no certificate in it".to_owned() });
     }
     Ok(certificates)
+}
+
+#[expect(deprecated, reason = "the rest of the binary uses ring too; see `crypto_provider` in `common/http-client`")]
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }
 
 fn config_error(error: impl fmt::Display) -> TlsError {

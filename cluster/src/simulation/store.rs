@@ -86,7 +86,7 @@ fn previous(newest: &Path) -> PathBuf {
 
 impl Elements {
     fn of(bytes: &[u8]) -> Self {
-        let elements = bytes.chunks_exact(ELEMENT_BYTES).map(|bytes| u64::from_le_bytes(bytes.try_into().expect("8")));
+        let elements = bytes.as_chunks::<ELEMENT_BYTES>().0.iter().copied().map(u64::from_le_bytes);
         let order: Vec<Element> = elements.collect();
         Self { known: order.iter().copied().collect(), order }
     }

@@ -51,7 +51,7 @@ pub use redirect::REDIRECTS_MAX;
 use redirect::RedirectChain;
 use route::{Route, RouteTls};
 use tls::TlsMaterial;
-pub use tls::{tls_client, tls_client_trusting};
+pub use tls::{crypto_provider, tls_client, tls_client_trusting};
 
 /// How long an idle connection stays open. This is longer than any reasonable scrape interval.
 const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);

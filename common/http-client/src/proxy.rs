@@ -95,7 +95,7 @@ impl Rule<'_> {
     /// Returns the address of the proxy and the credentials for it.
     pub(super) fn server(&self) -> Option<Intercept> {
         // Omit the exceptions, because they may cover all hosts.
-        Matcher::builder().all(self.url.expose().as_str()).build().intercept(&Uri::from_static("http://any/"))
+        Matcher::builder().all(self.url.expose().as_str()).build_lossy().intercept(&Uri::from_static("http://any/"))
     }
 
     /// Returns the matcher for the requests that use the proxy.
@@ -107,7 +107,7 @@ impl Rule<'_> {
             Schemes::Http => builder.http(url),
             Schemes::Https => builder.https(url),
         }
-        .build()
+        .build_lossy()
     }
 }
 

@@ -476,7 +476,7 @@ async fn a_proxy_of_an_older_socks_fails_requests_with_its_name_and_not_the_conf
 }
 
 fn server_config() -> rustls::ConfigBuilder<rustls::ServerConfig, rustls::WantsVerifier> {
-    let builder = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = rustls::ServerConfig::builder_with_provider(Arc::new(crypto_provider()));
     builder.with_safe_default_protocol_versions().unwrap()
 }
 
@@ -521,7 +521,7 @@ impl Authority {
             Some(clients) => {
                 let mut roots = rustls::RootCertStore::empty();
                 roots.add(CertificateDer::from_pem_slice(clients.pem().as_bytes()).unwrap()).unwrap();
-                let provider = Arc::new(rustls::crypto::ring::default_provider());
+                let provider = Arc::new(crypto_provider());
                 let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
                 builder.with_client_cert_verifier(verifier)
             }

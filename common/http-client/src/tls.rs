@@ -48,8 +48,13 @@ impl Trusted {
     }
 }
 
-pub(super) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
+pub(super) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(crypto_provider()));
+
+/// Returns the cryptography for TLS.
+#[expect(deprecated, reason = "`object_store` needs ring, and AWS-LC would add a second, large C library to the build")]
+pub fn crypto_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
 
 /// Builds a TLS client configuration for protocols other than HTTP. Certificate files are read once, by this call.
 pub fn tls_client(config: &TlsConfig, fs: &Arc<dyn ConfigFiles>) -> Result<ClientConfig, ClientError> {

@@ -201,7 +201,7 @@ impl MemoryBudget {
         let add = |used: usize| used.checked_add(more).filter(|sum| *sum <= ceiling);
         // A releaser checks for waiters after releasing, and a waiter checks for free memory after queueing. `SeqCst`
         // ensures that at least one sees the other.
-        let taken = self.0.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add).is_ok();
+        let taken = self.0.used.try_update(Ordering::SeqCst, Ordering::SeqCst, add).is_ok();
         if taken {
             self.0.metrics.took(kind, more);
         }
@@ -242,7 +242,7 @@ impl Account {
         if held > state.paid() {
             let taken = self.budget.take(self.kind, held, held - state.paid());
             if let Err(error) = taken {
-                state.needed = Some(held).filter(|_| matches!(error, MemoryError::Busy { .. }));
+                state.needed = matches!(error, MemoryError::Busy { .. }).then_some(held);
                 return Err(error);
             }
         }

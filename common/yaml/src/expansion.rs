@@ -25,14 +25,14 @@ pub fn check_expansion(text: &str, bytes_max: usize) -> Result<(), String> {
     loop {
         let (event, _) = reader.next().map_err(|it| format!("yaml: line {}: {}", it.position.0, it.message))?;
         let (extent, anchor) = match event {
-            Event::StreamEnd => return Ok(()),
-            Event::Scalar(text, _, anchor, _) => (Extent { bytes: text.len(), depth: 0 }, anchor),
-            Event::Alias(anchor) => (anchors.get(&anchor).copied().unwrap_or_default(), 0),
-            Event::SequenceStart(_, anchor, _) | Event::MappingStart(_, anchor, _) => {
-                enclosing.push((std::mem::take(&mut current), anchor));
+            Event::StreamEnd { .. } => return Ok(()),
+            Event::Scalar { value, anchor_id, .. } => (Extent { bytes: value.len(), depth: 0 }, anchor_id),
+            Event::Alias { anchor_id, .. } => (anchors.get(&anchor_id).copied().unwrap_or_default(), 0),
+            Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
+                enclosing.push((std::mem::take(&mut current), anchor_id));
                 continue;
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 let (parent, anchor) = enclosing.pop().unwrap_or_default();
                 (std::mem::replace(&mut current, parent), anchor)
             }

@@ -66,10 +66,11 @@ pub fn has_further_content(text: &str) -> bool {
     let mut is_past_first = false;
     loop {
         match reader.next() {
-            Ok((Event::StreamEnd, _)) => return false,
-            Ok((Event::DocumentEnd, _)) => is_past_first = true,
-            Ok((Event::DocumentStart(..), _)) => {}
-            Ok((Event::Scalar(text, style, _, tag), _)) if scalar(text.clone(), style, tag.as_deref()).is_null() => {}
+            Ok((Event::StreamEnd { .. }, _)) => return false,
+            Ok((Event::DocumentEnd { .. }, _)) => is_past_first = true,
+            Ok((Event::DocumentStart { .. }, _)) => {}
+            Ok((Event::Scalar { value, style, tag, .. }, _))
+                if scalar(value.clone(), style, tag.as_deref()).is_null() => {}
             Ok(_) if !is_past_first => {}
             _ => return is_past_first,
         }
@@ -79,15 +80,15 @@ pub fn has_further_content(text: &str) -> bool {
 fn read_first<'t>(reader: &mut Reader<'t, impl BorrowedInput<'t>>) -> Result<(Option<Edge<'t>>, bool), Problem> {
     let root = loop {
         match reader.next()? {
-            (Event::StreamEnd, _) => return Ok((None, false)),
-            (Event::StreamStart | Event::DocumentStart(..), _) => {}
+            (Event::StreamEnd { .. }, _) => return Ok((None, false)),
+            (Event::StreamStart { .. } | Event::DocumentStart { .. }, _) => {}
             (event, position) => break reader.node(event, position)?,
         }
     };
     loop {
         match reader.next() {
-            Ok((Event::DocumentEnd, _)) => {}
-            Ok((Event::StreamEnd, _)) => return Ok((Some(root), false)),
+            Ok((Event::DocumentEnd { .. }, _)) => {}
+            Ok((Event::StreamEnd { .. }, _)) => return Ok((Some(root), false)),
             Ok(_) | Err(_) => return Ok((Some(root), true)),
         }
     }
@@ -113,11 +114,14 @@ impl<'t, I: BorrowedInput<'t>> Reader<'t, I> {
     }
 
     pub(crate) fn next(&mut self) -> Result<(Event<'t>, Position), Problem> {
-        let Some(next) = self.events.next() else { return Ok((Event::StreamEnd, (0, 0))) };
+        let Some(next) = self.events.next() else { return Ok((Event::stream_end(), (0, 0))) };
         let position = |marker: &granit_parser::Marker| (marker.line(), marker.col() + 1);
         match next {
             Ok((event, span)) => {
-                let is_block = matches!(event, Event::Scalar(_, ScalarStyle::Literal | ScalarStyle::Folded, ..));
+                let is_block = matches!(
+                    event,
+                    Event::Scalar { style: ScalarStyle::Literal { .. } | ScalarStyle::Folded { .. }, .. }
+                );
                 let header = if is_block { block_header(self.text, &span.start) } else { None };
                 Ok((event, header.unwrap_or(position(&span.start))))
             }
@@ -137,10 +141,12 @@ impl<'t, I: BorrowedInput<'t>> Reader<'t, I> {
         }
 
         let (content, anchor) = match event {
-            Event::Scalar(text, style, anchor, tag) => (Content::Scalar(scalar(text, style, tag.as_deref())), anchor),
-            Event::SequenceStart(_, anchor, _) => (Content::Sequence(self.sequence()?), anchor),
-            Event::MappingStart(_, anchor, _) => (Content::Mapping(self.mapping()?), anchor),
-            Event::Alias(id) => match self.anchors.get(&id) {
+            Event::Scalar { value, style, anchor_id, tag, .. } => {
+                (Content::Scalar(scalar(value, style, tag.as_deref())), anchor_id)
+            }
+            Event::SequenceStart { anchor_id, .. } => (Content::Sequence(self.sequence()?), anchor_id),
+            Event::MappingStart { anchor_id, .. } => (Content::Mapping(self.mapping()?), anchor_id),
+            Event::Alias { anchor_id, .. } => match self.anchors.get(&anchor_id) {
                 Some(node) => return Ok(Edge { node: Rc::clone(node), is_alias: true }),
                 None => return problem("the value of an anchor contains itself".to_owned()),
             },
@@ -158,7 +164,7 @@ impl<'t, I: BorrowedInput<'t>> Reader<'t, I> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
-                (Event::SequenceEnd, _) => return Ok(items),
+                (Event::SequenceEnd { .. }, _) => return Ok(items),
                 (event, position) => items.push(self.node(event, position)?),
             }
         }
@@ -168,7 +174,7 @@ impl<'t, I: BorrowedInput<'t>> Reader<'t, I> {
         let mut pairs = Vec::new();
         loop {
             let key = match self.next()? {
-                (Event::MappingEnd, _) => return Ok(pairs),
+                (Event::MappingEnd { .. }, _) => return Ok(pairs),
                 (event, position) => self.node(event, position)?,
             };
             let (event, position) = self.next()?;
@@ -193,7 +199,7 @@ fn block_header(text: &str, content: &granit_parser::Marker) -> Option<Position>
 fn scalar<'t>(text: Cow<'t, str>, style: ScalarStyle, tag: Option<&granit_parser::Tag>) -> Scalar<'t> {
     let named = tag.map(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:"));
     let tag = match (&named, style) {
-        (None, ScalarStyle::Plain) => Tag::None,
+        (None, ScalarStyle::Plain { .. }) => Tag::None,
         (Some(Some(name)), _) => Tag::named(name),
         _ => Tag::Text,
     };

@@ -68,9 +68,7 @@ fn split(labels: &str) -> Result<Labels, String> {
         return Err(format!("odd number of components in label string {}", quote(labels)));
     }
 
-    for pair in parts.chunks_exact(2) {
-        let name = pair[0];
-        let value = pair[1];
+    for &[name, value] in parts.as_chunks().0 {
         let bare = name.strip_suffix(BASE64).unwrap_or(name);
         if !is_legacy_label_name(bare) || bare.starts_with("__") {
             return Err(format!("improper label name {}", quote(bare)));

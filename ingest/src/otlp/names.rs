@@ -154,7 +154,7 @@ fn words(name: &str, unit: &str, suffix: Suffix) -> Vec<String> {
         main = main.strip_suffix('_').map(str::to_owned).unwrap_or(main);
     }
     words.extend(Some(main).filter(|main| !main.is_empty()));
-    words.extend(Some(per).filter(|_| has_per));
+    words.extend(has_per.then_some(per));
 
     let last = match suffix {
         Suffix::Total => "total",

@@ -44,7 +44,7 @@ pub async fn write_until_stopped(mut writer: Writer, shared: Shared) {
             process = shared.processes.next();
         }
         // A write that certainly failed must not take effect through a resend.
-        let newest = Some(body).filter(|_| kind != Kind::Fail);
+        let newest = (kind != Kind::Fail).then_some(body);
         for again in [older.take(), newest.clone()].into_iter().flatten() {
             writer.send_again(again, &shared).await;
         }

@@ -88,7 +88,7 @@ pub(crate) async fn respond(bucket: &Bucket, local: &LocalPartitions, clock: &dy
 
 async fn respond_for_node(knock: &NodeKnock, local: &LocalPartitions, clock: &dyn Clock) {
     let mut is_asked = false;
-    for round in 0.. {
+    for round in 0..=u64::MAX {
         if is_asked || may_be_missed(local, round) {
             let standing = if local.cluster.led_partitions().is_empty() {
                 Standing::Follows

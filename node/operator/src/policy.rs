@@ -89,7 +89,7 @@ impl Policy {
     pub fn tenant(&self, namespace: &str, namespace_labels: &Labels) -> Result<TenantId, Rejection> {
         let name = match &self.tenancy {
             Tenancy::Single => None,
-            Tenancy::NamespaceName => Some(namespace).filter(|_| !self.is_trusted(namespace)),
+            Tenancy::NamespaceName => (!self.is_trusted(namespace)).then_some(namespace),
             Tenancy::NamespaceLabel(label) => namespace_labels.get(label).map(String::as_str),
         };
         let tenant = name.map_or_else(|| Ok(TenantId::anonymous()), TenantId::new);

@@ -158,5 +158,5 @@ fn aligned_words(bytes: &Buffer) -> ScalarBuffer<u64> {
     if cfg!(target_endian = "little") && bytes.as_ptr().align_offset(align_of::<u64>()) == 0 {
         return ScalarBuffer::new(bytes.clone(), 0, bytes.len() / 8);
     }
-    bytes.chunks_exact(8).map(|word| u64::from_le_bytes(word.try_into().expect("chunks of eight"))).collect()
+    bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect()
 }

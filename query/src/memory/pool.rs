@@ -46,7 +46,7 @@ impl MemoryPool for QueryPool {
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
         let add = |held: usize| held.checked_add(additional).filter(|sum| *sum <= self.limit);
-        if self.held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
+        if self.held.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
             let consumer = reservation.consumer().name();
             return Err(DataFusionError::ResourcesExhausted(format!(
                 "{consumer} needs {additional} bytes more: {self}"

@@ -147,7 +147,7 @@ fn send(url: &str, matches: &ArgMatches, path: &str, form: &[(&str, String)]) ->
 /// columns.
 fn table(data: &Value) -> Table {
     let mut table = Table::new();
-    table.load_preset(if std::io::stdout().is_terminal() { presets::UTF8_FULL_CONDENSED } else { presets::NOTHING });
+    table.load_style(if std::io::stdout().is_terminal() { presets::UTF8_FULL_CONDENSED } else { presets::NOTHING });
 
     let result = &data["result"];
     match data["resultType"].as_str() {

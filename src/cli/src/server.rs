@@ -96,5 +96,5 @@ fn restart() -> std::io::Error {
 /// Installs ring as the crypto provider for all TLS connections of the process.
 pub(crate) fn install_crypto() {
     // This fails only if a provider is already installed, which is fine.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = pharos_http_client::crypto_provider().install_default();
 }

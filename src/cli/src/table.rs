@@ -6,7 +6,7 @@ pub(crate) use pharos_model::time::rfc3339 as time;
 /// Creates a borderless table with two spaces between columns.
 pub(crate) fn plain(columns: &[&str]) -> Table {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(columns.iter().copied());
+    table.load_style(presets::NOTHING).set_header(columns.iter().copied());
     table.column_iter_mut().for_each(|column| {
         column.set_padding((0, 2));
     });

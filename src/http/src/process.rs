@@ -45,6 +45,7 @@ pub fn run(flags: ServerFlags, manual: &'static Manual) -> LocalBoxFuture<'stati
     Box::pin(serve(flags, manual))
 }
 
+#[expect(clippy::result_large_err, reason = "it is called once, at startup")]
 async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), ServerError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let started_ms = clock.now_ms();

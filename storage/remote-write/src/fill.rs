@@ -69,7 +69,7 @@ impl RoundSelection {
         let Position { sent_ms, watermark_ms, resend, .. } = &self.position;
         let new = TimeRange { start_ms: sent_ms.saturating_add(1), end_ms: *watermark_ms };
         WantedTimes {
-            new: Some(new).filter(|_| !matches!(self.part, Part::Late { .. })),
+            new: (!matches!(self.part, Part::Late { .. })).then_some(new),
             again: resend.of_series(labels).filter(|_| self.part != Part::New),
             but: self.behind.of_series(labels),
         }

@@ -112,7 +112,7 @@ impl AggregateLists {
         aggregates: &Aggregates,
     ) {
         aggregates.durations_ms.iter().for_each(|duration_ms| self.durations.push(Some(*duration_ms)));
-        self.tail_secs = Some(aggregates.tail_secs).filter(|_| !aggregates.durations_ms.is_empty());
+        self.tail_secs = (!aggregates.durations_ms.is_empty()).then_some(aggregates.tail_secs);
 
         let mut mantissas = mantissas.iter();
         let mut histograms = aggregates.histogram_counts.iter();

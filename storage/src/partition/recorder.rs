@@ -35,7 +35,7 @@ impl RecordingBudget {
 
     fn try_take(&self, bytes: usize) -> bool {
         let take = |used: usize| used.checked_add(bytes).filter(|used| *used <= self.bytes_max);
-        self.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+        self.used_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
     }
 
     fn release(&self, bytes: usize) {

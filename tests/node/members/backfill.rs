@@ -51,7 +51,7 @@ fn backfilled_series_equal_the_live_ones_although_the_node_of_the_job_is_killed(
     let reads_left = Arc::new(AtomicUsize::new(1));
     let left = reads_left.clone();
     let store = runtime.block_on(TestServer::start(move |_| {
-        let is_up = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
+        let is_up = left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
         respond(if is_up { 200 } else { 503 }, "application/x-protobuf", compress(EMPTY_RESULT))
     }));
     let config = format!(

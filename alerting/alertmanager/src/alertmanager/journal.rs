@@ -286,7 +286,7 @@ mod tests {
         let mut rows = Vec::new();
         for (fresh, all) in [("bcde", "abcde"), ("f", "abcdef"), ("gh", "gh"), ("gggg", "gh"), ("h", "gh")] {
             let [fresh, all] = [fresh, all].map(|names| names.chars().map(long).collect());
-            journal.write(fresh, Some(all).filter(|_| journal.is_outgrown())).await.unwrap();
+            journal.write(fresh, journal.is_outgrown().then_some(all)).await.unwrap();
             rows.push(Journal::open(Arc::new(Disk), dir.path()).unwrap().1.len());
         }
         assert_eq!(rows, [5, 6, 8, 12, 2]);

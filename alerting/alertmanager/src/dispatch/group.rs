@@ -236,7 +236,7 @@ impl Dispatcher {
         let is_empty = group.alerts.is_empty() && !keys.iter().any(is_notified);
         let due = schedule.due(timing, ctx.now);
         // An empty group loses its schedule. Its next alert opens it again.
-        self.set_schedule(id, Some(schedule).filter(|_| !is_empty));
+        self.set_schedule(id, (!is_empty).then_some(schedule));
         let Some(number) = due else { return };
 
         for key in &keys {

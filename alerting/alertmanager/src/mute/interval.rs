@@ -67,6 +67,7 @@ fn days_in_month(year: i32, month: u32) -> i8 {
 }
 
 #[cfg(test)]
+#[expect(clippy::single_range_in_vec_init, reason = "an interval has lists of ranges")]
 mod tests {
     use chrono_tz::Tz;
 

@@ -26,7 +26,7 @@ impl Cluster {
             let labels = self.plan.labels(number);
             let alert = PostedAlert {
                 labels: labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect(),
-                starts_at: Some(starts_at).filter(|_| self.plan.names_start(number)),
+                starts_at: self.plan.names_start(number).then_some(starts_at),
                 ends_at: Some(until.min(self.now + POSTED_LASTS)),
                 ..PostedAlert::default()
             };

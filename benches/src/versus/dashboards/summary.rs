@@ -65,7 +65,7 @@ impl Summary {
 
     fn table(&self, rows: &[Row]) -> Table {
         let mut table = Table::new();
-        table.load_preset(presets::ASCII_MARKDOWN);
+        table.load_style(presets::ASCII_MARKDOWN);
         table.set_header(std::iter::once("").chain(self.systems.iter().map(|(name, _)| name.as_str())));
         for (name, values) in rows {
             let of_systems = || self.systems.iter().zip(values).map(|((_, is_peer), value)| (*is_peer, *value));

@@ -68,7 +68,7 @@ fn change_for(era: &Era, tenant: TenantId, job: String, instance: String) -> Opt
     if spread.iter().any(|target| target.covers(&job, &instance)) {
         return None;
     }
-    let instance = Some(instance).filter(|_| spread.iter().all(|target| target.job != job));
+    let instance = spread.iter().all(|target| target.job != job).then_some(instance);
     Some(Reshape::Spread { tenant, target: SpreadTarget { job, instance } })
 }
 

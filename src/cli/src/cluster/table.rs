@@ -301,7 +301,7 @@ fn or_dash(text: &str) -> String {
 /// Creates a borderless table with one space between columns.
 fn plain(columns: &[&str]) -> Table {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(columns.iter().copied());
+    table.load_style(presets::NOTHING).set_header(columns.iter().copied());
     table.column_iter_mut().for_each(|column| {
         column.set_padding((0, 1));
     });

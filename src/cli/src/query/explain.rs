@@ -10,7 +10,7 @@ const FIGURES: [&str; 3] = ["series", "samples", "bytes"];
 pub(super) fn table(plan: &Value) -> Table {
     let analyzed = plan.get("measured").is_some();
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING);
+    table.load_style(presets::NOTHING);
     let mut header = vec!["operator".to_owned()];
     for figure in FIGURES {
         header.push(format!("est. {figure}"));

@@ -190,7 +190,7 @@ mod tests {
         sans: Option<&str>,
         shown: &CertificateDer<'_>,
     ) -> bool {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(pharos_http_client::crypto_provider());
         let sans = sans.map(|name| vec![name.to_owned()]);
         let certificates = ClientCertificates::new(client_auth, Some(vec![roots.clone()]), sans, &provider).unwrap();
         certificates.verify_client_cert(shown, &[], UnixTime::now()).is_ok()
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn who_has_to_show_a_certificate_follows_from_the_type_and_the_names() {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(pharos_http_client::crypto_provider());
         let is_mandatory = |text: &str, sans: Option<Vec<String>>| {
             let client_auth = ClientAuth::parse(text).unwrap();
             ClientCertificates::new(client_auth, None, sans, &provider).unwrap().client_auth_mandatory()

@@ -54,7 +54,7 @@ mod tests {
 
     /// Sends these bytes and returns everything that the client receives until the connection closes.
     async fn heard(sent: Vec<u8>) -> io::Result<Vec<u8>> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(pharos_http_client::crypto_provider());
         let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
         let server = builder.with_no_client_auth().with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -85,7 +85,7 @@ mod tests {
     const ALERT: u8 = 21;
 
     fn client_hello() -> Vec<u8> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(pharos_http_client::crypto_provider());
         let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
         let client = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
         let mut hello = Vec::new();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use pharos_config::Secret;
 use pharos_fs::ConfigFiles;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -231,7 +231,7 @@ impl TlsServerConfig {
     /// Returns a provider with the configured cipher suites and curves. As in Go, `cipher_suites` does not affect TLS
     /// 1.3.
     fn provider(&self) -> Result<CryptoProvider, TlsError> {
-        let mut provider = ring::default_provider();
+        let mut provider = pharos_http_client::crypto_provider();
         if let Some(names) = self.cipher_suites.as_deref().filter(|names| !names.is_empty()) {
             let all: Vec<String> = provider.cipher_suites.iter().map(|suite| suite_name(*suite)).collect();
             let is_known = |name: &&String| all.contains(name) || SUITES_OLD.contains(&name.as_str());

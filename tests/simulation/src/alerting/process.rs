@@ -102,6 +102,7 @@ impl Process {
     }
 }
 
+#[expect(clippy::result_large_err, reason = "it is called once for each start")]
 async fn serve(
     host: Arc<SimHost>,
     flags: ServerFlags,

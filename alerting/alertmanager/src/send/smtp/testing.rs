@@ -11,7 +11,6 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
 /// Special replies: `CLOSE` closes the connection, and `HANG` makes the server stop responding.
@@ -42,7 +41,7 @@ impl MailServer {
     pub(in crate::send) async fn start(manners: ServerBehavior) -> Self {
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = PrivateKeyDer::Pkcs8(signing_key.serialize_der().into());
-        let tls = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+        let tls = ServerConfig::builder_with_provider(Arc::new(pharos_http_client::crypto_provider()));
         let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let tls = TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![cert.der().clone()], key).unwrap()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

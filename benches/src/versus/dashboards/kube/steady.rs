@@ -196,7 +196,7 @@ impl Workload {
             "failed queries",
             "slowest refresh, s",
         ];
-        table.load_preset(presets::ASCII_MARKDOWN).set_header(titles.into_iter().chain(RATES.map(|it| it.0)));
+        table.load_style(presets::ASCII_MARKDOWN).set_header(titles.into_iter().chain(RATES.map(|it| it.0)));
         for phase in [Phase::Idle, Phase::Scraping, Phase::Rules, Phase::Dashboards] {
             if matches!(phase, Phase::Scraping | Phase::Rules) {
                 eprintln!("{name}: warming up");

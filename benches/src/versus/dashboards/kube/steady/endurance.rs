@@ -203,7 +203,7 @@ fn print(ours: &Outcome, theirs: &Outcome) {
     };
 
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(["", "three nodes", "Prometheus pair", "ratio"]);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(["", "three nodes", "Prometheus pair", "ratio"]);
     for ((title, ours), (_, theirs)) in figures(ours).into_iter().zip(figures(theirs)) {
         let ratio = if theirs > 0.0 { number(ours / theirs) } else { String::new() };
         table.add_row([title.to_owned(), number(ours), number(theirs), ratio]);

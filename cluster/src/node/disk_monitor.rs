@@ -1,9 +1,10 @@
 //! Measures the latency and the free space of the WAL's disk. The decisions are in [`crate::disk_speed`].
+//! It also has the WAL write the committed positions of groups that have become idle.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join;
+use futures::future::join3;
 use pharos_model::Clock;
 use pharos_wal::Log;
 use prometheus::IntGauge;
@@ -15,6 +16,7 @@ use crate::links::SharedLinks;
 
 const LATENCY_INTERVAL: Duration = Duration::from_millis(250);
 const SPACE_INTERVAL: Duration = Duration::from_secs(1);
+const COMMITS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(super) struct DiskMonitor {
@@ -29,7 +31,7 @@ impl DiskMonitor {
     pub(super) async fn run(self, mut stopping: watch::Receiver<bool>) {
         tokio::select! {
             // The loops are separate because the request for the free space may hang together with the disk.
-            _ = join(self.watch_latency(), self.watch_space()) => {}
+            _ = join3(self.watch_latency(), self.watch_space(), self.save_commits()) => {}
             _ = stopping.wait_for(|stopping| *stopping) => {}
         }
     }
@@ -63,6 +65,15 @@ impl DiskMonitor {
         self.slow.set(i64::from(speed.is_slow()));
         if speed.is_suspect() {
             self.log.probe_if_idle();
+        }
+    }
+
+    /// A node that restarts without a quorum applies only the entries that its WAL marks as committed. In an idle
+    /// partition, the last of them may be the start of an alert that inhibits others.
+    async fn save_commits(&self) {
+        loop {
+            pharos_tick::tick(COMMITS_INTERVAL).await;
+            self.log.save_committed_positions();
         }
     }
 

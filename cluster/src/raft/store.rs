@@ -59,8 +59,8 @@ impl LogStore {
         Self { covered: Some(machine.covered()), ..self }
     }
 
-    /// Makes the committed position durable before an irrevocable command is applied. Otherwise it is written with the
-    /// next append, and a node that restarts without a quorum would not replay the command.
+    /// Makes the committed position durable before an irrevocable command is applied. Otherwise it is written up to a
+    /// second later, and a node that restarts without a quorum might not replay the command.
     pub(crate) fn sync_commits_for(self, machine: &StateMachineDriver) -> Self {
         Self { is_irrevocable: machine.state_machine().irrevocable_commands(), ..self }
     }

@@ -168,11 +168,16 @@ impl GroupIndex {
             self.cached_bytes.add(i64::from(bytes));
         }
 
-        let committed = (state.hard.committed > state.committed_written).then_some(state.hard.committed).flatten();
-        if committed.is_some() {
-            state.committed_written = committed;
+        (state.epoch, state.take_unwritten_commit())
+    }
+
+    /// Passes the committed position to `submit`, unless it has been written. The group stays locked meanwhile, so that
+    /// the record cannot follow that of a later position or of the group's removal.
+    pub(super) fn submit_unwritten_commit(&self, submit: impl FnOnce(u32, LogId)) {
+        let mut state = self.state.lock();
+        if let Some(committed) = state.take_unwritten_commit() {
+            submit(state.epoch, committed);
         }
-        (state.epoch, committed)
     }
 
     /// Records that an entry that was pushed in `epoch` is durable at `location`.
@@ -320,6 +325,13 @@ impl GroupIndex {
 }
 
 impl State {
+    /// Returns the committed position if it has not been written. The caller must write it.
+    fn take_unwritten_commit(&mut self) -> Option<LogId> {
+        let committed = self.hard.committed.filter(|committed| Some(*committed) > self.committed_written)?;
+        self.committed_written = Some(committed);
+        Some(committed)
+    }
+
     fn pin(&mut self) {
         self.pins.push_back(match self.slots.front() {
             None => Pin::Nothing,

@@ -82,7 +82,7 @@ impl GroupLog {
         self.submit(LogOperation::Drop(config), Some(done));
     }
 
-    /// Sets the committed position, which is written with the next append.
+    /// Sets the committed position, which is written with the next append or by [`crate::Log::save_committed_positions`].
     pub fn set_committed(&self, committed: Option<LogId>) {
         self.group.set_committed(committed);
     }

@@ -340,6 +340,18 @@ impl Log {
         self.shared.queue.latency()
     }
 
+    /// Starts writing the committed positions that no append has written yet.
+    pub fn save_committed_positions(&self) {
+        let groups: Vec<_> = self.shared.groups.read().values().cloned().collect();
+        for group in groups {
+            group.submit_unwritten_commit(|epoch, committed| {
+                let work = LogOperation::Append { entries: Vec::new(), epoch, committed: Some(committed) };
+                // This fails only if the WAL has stopped.
+                drop(self.shared.queue.push(Request { group: Arc::clone(&group), work, done: None }));
+            });
+        }
+    }
+
     /// Starts a write that changes no record, so that [`Log::write_latency`] is current on an idle node too.
     pub fn probe_if_idle(&self) {
         let group = self.shared.groups.read().values().next().cloned();

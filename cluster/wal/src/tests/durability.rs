@@ -30,6 +30,24 @@ fn everything_acknowledged_is_there_after_the_power_went() {
 }
 
 #[test]
+fn the_committed_position_of_an_idle_group_is_saved_once() {
+    let sim = Sim::new();
+    let (log, _) = open(&sim);
+    let idle = group(&log, 1);
+    append_commands(&idle, 0..3, 100);
+    idle.set_committed(idle.last());
+
+    log.save_committed_positions();
+    log.save_committed_positions();
+    // Requests are written in order, so this waits for those above.
+    append_commands(&group(&log, 2), 0..1, 100);
+
+    let (reopened, report) = open(&sim.reboot(0));
+    assert_eq!(group(&reopened, 1).hard_state().committed, idle.last());
+    assert_eq!(report.records, 3 + 1 + 1);
+}
+
+#[test]
 fn waiting_appends_of_all_groups_share_one_sync() {
     let sim = Sim::new();
     let (log, _) = open(&sim);

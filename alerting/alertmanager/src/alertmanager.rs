@@ -301,9 +301,8 @@ impl Alertmanager {
             };
             self.0.carry_out(commands);
             self.0.retry_failed_write();
-            if ctx.monotonic >= saved_at + saving::PEER_ENTRIES_INTERVAL {
+            if ctx.monotonic >= saved_at + saving::PEER_ENTRIES_INTERVAL && self.0.save_entries_of_peers() {
                 saved_at = ctx.monotonic;
-                self.0.save_entries_of_peers();
             }
             let _ = timeout(wait.min(WAKE_MAX), self.0.wake.notified()).await;
         }

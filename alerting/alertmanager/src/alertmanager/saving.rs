@@ -21,8 +21,8 @@ const BACKOFF: Duration = Duration::from_secs(5);
 /// may be about to exit, and there would be no record of what it has sent or received.
 const RETRY_MAX: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// How often the log entries of peers are written.
-pub(super) const PEER_ENTRIES_INTERVAL: Duration = Duration::from_secs(10);
+/// The shortest time between two writes for the log entries of peers.
+pub(super) const PEER_ENTRIES_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time that a request waits for a peer to save its alerts. Prometheus gives up after 10 s.
 const PEER_SAVE_MAX: Duration = Duration::from_secs(4);
 
@@ -92,12 +92,14 @@ impl Shared {
     }
 
     /// Starts writing the log entries that peers have sent, unless a write is in progress. A node that restarts while its
-    /// peers are down would otherwise repeat all of their notifications.
-    pub(super) fn save_entries_of_peers(self: &Arc<Self>) {
-        if self.dispatcher.lock().has_unsaved_entries() && self.journal.try_lock().is_ok() {
+    /// peers are down would otherwise repeat all of their notifications. Returns whether it has started a write.
+    pub(super) fn save_entries_of_peers(self: &Arc<Self>) -> bool {
+        let is_due = self.dispatcher.lock().has_unsaved_entries() && self.journal.try_lock().is_ok();
+        if is_due {
             let shared = self.clone();
             self.tasks.spawn(async move { shared.save().await });
         }
+        is_due
     }
 
     /// Sends `message` to the peers, and returns whether one of them has written it to its disk.

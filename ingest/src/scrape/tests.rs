@@ -7,6 +7,7 @@ mod exporters;
 mod failures;
 mod features;
 mod lifecycle;
+mod lists;
 mod log;
 mod ownership;
 mod samples;
@@ -69,6 +70,7 @@ struct StoredSample {
     panics: bool,
     /// Metrics whose samples are all rejected, with the reason.
     refuse: Vec<(&'static str, RejectReason)>,
+    stores_whole_scrapes: bool,
 }
 
 impl Default for Recorder {
@@ -91,6 +93,10 @@ impl Sink for Recorder {
         self.appends.send_modify(|count| *count += 1);
         outcome
     }
+
+    fn stores_whole_scrapes(&self) -> bool {
+        self.kept.lock().stores_whole_scrapes
+    }
 }
 
 impl StoredSample {
@@ -107,6 +113,13 @@ impl StoredSample {
             return Err(self.errors.remove(0));
         }
         let mut outcome = AppendOutcome::default();
+        if batch.creates_series_only {
+            outcome.handles = batch.fresh.into_iter().map(|fresh| Some(self.handle_of(fresh.labels))).collect();
+            return Ok(outcome);
+        }
+        if let Some(markers) = batch.scrape_markers {
+            self.append(Arc::unwrap_or_clone(markers))?;
+        }
         for (i, known) in batch.known.iter().enumerate() {
             if let Some(at) = self.stale.iter().position(|stale| *stale == known.series) {
                 self.stale.swap_remove(at);
@@ -119,17 +132,22 @@ impl StoredSample {
         }
         self.fresh.push(batch.fresh.len());
         for (i, fresh) in batch.fresh.into_iter().enumerate() {
-            let next = SeriesHandle(self.series.len() as u64);
-            let series = *self.handles.entry(fresh.labels.clone()).or_insert(next);
-            if series == next {
-                self.series.push((fresh.labels, Vec::new()));
-            }
+            let series = self.handle_of(fresh.labels);
             self.keep_histogram(series, &batch.histograms.fresh, i);
             let taken = self.store(series, fresh.sample, SamplePosition::Fresh(i), &mut outcome);
             outcome.handles.push(taken.then_some(series));
         }
         self.exemplars.extend(batch.exemplars);
         Ok(outcome)
+    }
+
+    fn handle_of(&mut self, labels: LabelSet) -> SeriesHandle {
+        let next = SeriesHandle(self.series.len() as u64);
+        let series = *self.handles.entry(labels.clone()).or_insert(next);
+        if series == next {
+            self.series.push((labels, Vec::new()));
+        }
+        series
     }
 
     fn keep_histogram(&mut self, series: SeriesHandle, histograms: &[(usize, PackedHistogram)], position: usize) {

@@ -15,8 +15,7 @@ use tokio::sync::watch;
 use crate::local_partitions::LocalPartitions;
 use crate::ownership::OwnedPartitions;
 
-/// The linger is short because new series are in no list until the commit, and the timeout because the target's next
-/// scrape waits for it.
+/// The linger and the timeout are short, because the samples of a scrape with new series wait for the commit.
 const SENDING: SendOptions =
     SendOptions { linger: Duration::from_millis(10), timeout: Duration::from_secs(2), repeat: OnUnknownOutcome::Retry };
 

@@ -12,6 +12,7 @@ use pharos_model::sample::is_stale;
 
 use super::super::parse_body::{Creation, ParsedBody};
 use super::super::series_lists::ListLog;
+use super::super::target::Target;
 use super::dropped_samples::DroppedSamples;
 use super::{Appender, Scrape, markers};
 
@@ -55,6 +56,7 @@ impl Appender {
         // A new owner has just created series, by which its replica has applied all records of the previous one.
         if let Some(log) = log {
             self.ending.extend(self.list.inherit(log, scrape.target));
+            self.list_new_series(log, scrape.target).await;
         }
         let ended = self.ended_series();
         let mut batch = SampleBatch {
@@ -83,6 +85,18 @@ impl Appender {
         let is_new_rivals = self.rival.is_new(refusals.has_rival, scrape.target.interval);
         refusals.log(&self.metrics, scrape.pool, scrape.target, is_new_rivals);
         Ok(true)
+    }
+
+    /// Lists the new series of a scrape before it is stored, so that they get their markers even if this node then dies.
+    async fn list_new_series(&mut self, log: &dyn ListLog, target: &Target) {
+        let appeared = self.cache.appeared();
+        if appeared.is_empty() && !self.has_changed {
+            return;
+        }
+
+        self.list.set_series([self.unmarked_series(), appeared].concat());
+        self.has_changed = true;
+        self.list.save(log, target).await;
     }
 
     /// Gets handles for the fresh samples of a scrape, which become known samples, and for the report series.

@@ -244,7 +244,8 @@ def test_a_leader_that_dies_leaves_no_part_of_a_scrape(group, pharos, exporter):
     others = [node for node in nodes if node is not leader]
     watch_until(others, 6)
     for node in others:
-        assert total(node, "sum(count_over_time(filler[1h]))") == FILLERS * sum(ups(node, "numbered"))
+        # A scrape could be stored between two queries.
+        assert total(node, "sum(count_over_time(filler[1h])) / sum(sum_over_time(up[1h]))") == FILLERS
 
 
 def test_a_scrape_with_stale_handles_is_stored_once_and_completely(group, pharos, exporter):

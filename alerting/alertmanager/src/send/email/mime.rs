@@ -197,7 +197,6 @@ mod tests {
             "Content-Type: multipart/alternative;",
             " boundary=\"BOUNDARY\"",
             "",
-            "",
             "--BOUNDARY",
             "Content-Type: text/plain; charset=\"utf-8\"",
             "Content-Transfer-Encoding: 7bit",

@@ -241,6 +241,10 @@ mod tests {
     #[test]
     fn a_frame_cannot_claim_an_unbounded_size() {
         let error = Framing::Compressed.open(Bytes::from_static(&[0xff; 8])).unwrap_err();
+        assert!(error.to_string().contains("cannot be decompressed"), "{error}");
+
+        let valid = block::compress_prepend_size(&vec![0; UNCOMPRESSED_BYTES_MAX + 1]);
+        let error = Framing::Compressed.open(valid.into()).unwrap_err();
         assert!(error.to_string().contains("exceeds the size limit"), "{error}");
     }
 

@@ -14,8 +14,8 @@ static ALLOCATOR: MeteredAllocator<Jemalloc> = MeteredAllocator(Jemalloc);
 /// Heap profiles need the stack of one allocation in every 4 MiB, which is rare enough to be always on.
 #[expect(unsafe_code, reason = "jemalloc reads its options from this symbol, as a pointer to a C string")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static ALLOCATOR_OPTIONS: &[u8; 87] =
-    b"tcache_max:4096,tcache_nslots_small_max:64,narenas_ratio:1,prof:true,lg_prof_sample:22\0";
+static ALLOCATOR_OPTIONS: &[u8; 88] =
+    b"tcache_max:4096,tcache_ncached_max:1-448:64,narenas_ratio:1,prof:true,lg_prof_sample:22\0";
 
 static MANUAL: Manual = Manual::new(&include!(concat!(env!("OUT_DIR"), "/pages.rs")));
 

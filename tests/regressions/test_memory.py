@@ -36,7 +36,7 @@ def test_a_node_near_its_limit_sheds_queries_and_says_so(group, pharos):
 
 def test_the_allocator_has_its_options(pharos):
     """The allocator silently keeps its defaults if it does not find the symbol with its options."""
-    done = subprocess.run([pharos, "--version"], env={"_RJEM_MALLOC_CONF": "stats_print:true"}, capture_output=True, text=True, check=True)
+    done = subprocess.run([pharos, "--version"], env={"_RJEM_MALLOC_CONF": "stats_print:true,confirm_conf:true,abort_conf:true"}, capture_output=True, text=True, check=True)
     assert "opt.tcache_max: 4096\n" in done.stderr
-    assert "opt.tcache_nslots_small_max: 64\n" in done.stderr
+    assert "Set conf value: tcache_ncached_max:1-448:64\n" in done.stderr
     assert f"opt.narenas: {len(os.sched_getaffinity(0))}\n" in done.stderr

@@ -202,6 +202,8 @@ class Certificate:
         command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
         command += ["-subj", f"/CN={name}", "-addext", f"subjectAltName={names}", "-out", self.file]
         command += ["-keyout", self.key, "-addext", f"basicConstraints=critical,CA:{'FALSE' if issuer else 'TRUE'}"]
+        # Python refuses an authority that does not say that it signs certificates.
+        command += [] if issuer else ["-addext", "keyUsage=digitalSignature,keyCertSign"]
         command += ["-addext", f"extendedKeyUsage={usage}"] if usage else []
         subprocess.run(command + (["-CA", issuer.file, "-CAkey", issuer.key] if issuer else []), check=True, capture_output=True)
 

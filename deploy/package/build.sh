@@ -11,7 +11,7 @@ runs="$(realpath "${RUNS:-$pharos}")"
 mkdir -p "${OUT:?set OUT to a folder}"
 out="$(realpath "$OUT")"
 cd "$(dirname "$0")/../.."
-nfpm="${NFPM:-go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2}"
+nfpm="${NFPM:-go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1}"
 
 VERSION="${VERSION:-$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)}"
 RELEASE="${RELEASE:-1}"

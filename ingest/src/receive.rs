@@ -11,6 +11,7 @@
 mod decode;
 mod decoder;
 mod deduplicate;
+mod delays;
 mod histogram;
 mod in_flight;
 pub(crate) mod labels;
@@ -29,6 +30,7 @@ mod tenant_rules;
 pub(crate) use decode::INLINE_BODY_BYTES_MAX;
 pub use decode::{Decode, DecodeOptions};
 pub use decoder::{Decoded, Decoder, Scratch};
+pub use delays::DelaysByTenant;
 pub use histogram::RequestHistogram;
 pub use labels::SeriesError;
 pub use limits::RequestLimits;

@@ -2,10 +2,11 @@
 
 import json
 import signal
+import socket
 import socketserver
 import threading
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 import pytest
 from alerts import Receiver, serving
@@ -87,6 +88,40 @@ def test_a_restarted_node_fires_no_pending_alert_on_an_old_sample_and_says_so(gr
     write(node, series("fault", [now()], 0.0, instance="ends"), series("fault", [now()], instance="lasts"))
     eventually("the current samples decide", lambda: states() == {"lasts": "firing"}, PATIENCE)
     assert "inputHealth" not in rules_of(node)["Fault"]
+
+
+def stall_uploads(node, connections):
+    """Fills the memory for the request bodies of a node with 256 MB."""
+    for _ in range(80):
+        upload = connections.enter_context(socket.create_connection(("127.0.0.1", node.port)))
+        with suppress(ConnectionError):
+            upload.sendall(b"POST /api/v1/write HTTP/1.1\r\nHost: pharos\r\nContent-Length: 262145\r\n\r\n" + bytes(262144))
+
+
+def test_pushes_that_are_refused_for_lack_of_capacity_page_nobody(group, pharos):
+    """The hosts of a sender that got 503 counted as absent."""
+    absent = [{"alert": name, "expr": f"absent_over_time(up{{instance='{name}'}}[6s])"} for name in ["Goes", "Stays"]]
+    (group.folder / "rules.yml").write_text(rule_file([{"alert": "Heartbeat", "expr": "vector(1)"}, *absent]))
+    config = f"global: {{evaluation_interval: 500ms}}\nrule_files: [{group.folder}/rules.yml]"
+    node = group.pharos(pharos, "--memory.limit=256MB", config=config).ready()
+
+    def firing():
+        return [name for name, rule in rules_of(node).items() if rule["alerts"]]
+
+    # The other hosts make a request too large for the memory that the uploads leave.
+    sender = Sender(node, ["Goes", "Stays", *(f"{number:0200}" for number in range(2000))])
+    with repeating(sender.send, 0.5):
+        eventually("the hosts are present", lambda: total(node, "count(up)") == len(sender.hosts) and firing() == ["Heartbeat"], PATIENCE)
+        with ExitStack() as connections:
+            eventually("the sender is refused", lambda: stall_uploads(node, connections) or sender.batch, PATIENCE)
+            eventually("the ranges are empty", lambda: not query(node, "last_over_time(up[8s])"), PATIENCE)
+            wait_for_evaluations(node, "Stays", 2)
+            assert firing() == ["Heartbeat"]
+            assert "has no current sample: Pharos delayed pushes" in rules_of(node)["Stays"]["warnings"][0]
+
+        eventually("the sender has caught up", lambda: "inputHealth" not in rules_of(node)["Goes"], PATIENCE)
+        sender.hosts.remove("Goes")
+        eventually("the silent host pages", lambda: firing() == ["Heartbeat", "Goes"], PATIENCE)
 
 
 @pytest.mark.long

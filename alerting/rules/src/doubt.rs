@@ -29,7 +29,8 @@ pub struct Doubt {
     pub problem: Arc<str>,
     /// Whether the samples are expected within seconds.
     pub is_temporary: bool,
-    /// Whether series with current samples contribute to the same results, which are then withheld only for a bounded time.
+    /// Whether the results are withheld only for a bounded time, because series with current samples contribute to them
+    /// too, or because the samples are only late.
     pub is_bounded: bool,
 }
 

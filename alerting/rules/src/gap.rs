@@ -1,6 +1,7 @@
 //! The periods in which Pharos could not store samples, and how far each reaches into the input of a rule.
 //! `docs/adr/0063-missing-input.md` has the reasons for the bounds. Nothing here reads a clock or does I/O.
 
+mod delays;
 mod outage;
 mod starvation;
 mod tracker;
@@ -9,6 +10,7 @@ use pharos_model::time::rfc3339;
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
+pub use self::delays::Delay;
 pub use self::outage::Outage;
 pub(crate) use self::starvation::failed_targets;
 pub use self::starvation::{Starvations, StarvedTarget};
@@ -54,7 +56,8 @@ pub struct Gap {
     pub to_ms: TimestampMs,
     /// Whether its cause is known to last. A query that succeeds meanwhile reads only partitions that work.
     pub is_open: bool,
-    /// When the quorum was last lost for [`LASTING_MS`] again, if the gap has moments of contact before that.
+    /// When the quorum was last lost for [`LASTING_MS`] again, if the gap has moments of contact before that. For
+    /// delayed pushes, it is the first delay, which may follow an outage.
     #[serde(skip)]
     pub last_onset_ms: Option<TimestampMs>,
 }
@@ -73,6 +76,20 @@ pub enum Cause {
         job: String,
         instance: String,
     },
+    /// A node kept pushes waiting or told their senders to retry. `None` stands for all tenants.
+    DelayedPushes {
+        tenant: Option<String>,
+    },
+}
+
+impl Cause {
+    /// Returns whether the samples of a tenant may be missing for this cause.
+    pub fn concerns(&self, tenant: &str) -> bool {
+        match self {
+            Self::FailedScrapes { tenant: own, .. } | Self::DelayedPushes { tenant: Some(own) } => own == tenant,
+            Self::Interruption | Self::Outage | Self::FailedWrites | Self::DelayedPushes { tenant: None } => true,
+        }
+    }
 }
 
 impl Gap {
@@ -96,6 +113,7 @@ impl Gap {
             Cause::Interruption | Cause::Outage => "Pharos could not store all samples",
             Cause::FailedWrites => "writes failed",
             Cause::FailedScrapes { .. } => "Pharos lacked the memory or the CPU for scrapes",
+            Cause::DelayedPushes { .. } => "Pharos delayed pushes for lack of capacity",
         };
         let from = rfc3339(self.from_ms);
         if self.is_open {
@@ -109,12 +127,17 @@ impl Gap {
     /// before anyone is paged.
     pub fn holds_all_resolutions(&self, now: TimestampMs) -> bool {
         let until = self.to_ms + (self.to_ms - self.from_ms).min(CATCH_UP_MS);
-        !matches!(self.cause, Cause::FailedScrapes { .. }) && (self.is_open || now <= until)
+        let concerns_all_series = self.is_lasting() || self.cause == Cause::Interruption;
+        concerns_all_series && (self.is_open || now <= until)
     }
 
     /// Returns whether samples of any series may be missing for long enough to start an alert.
     pub fn is_lasting(&self) -> bool {
         matches!(self.cause, Cause::Outage | Cause::FailedWrites)
+    }
+
+    pub(crate) fn is_delay(&self) -> bool {
+        matches!(self.cause, Cause::DelayedPushes { .. })
     }
 
     /// Returns whether an evaluation at `at` draws no conclusion if its series cannot be checked.
@@ -125,6 +148,10 @@ impl Gap {
     /// Returns the times in which to look for the newest sample of each series of `input`, unless all have had the time
     /// to get a current one.
     pub(crate) fn lookup(&self, input: &Input, at: TimestampMs) -> Option<TimeRange> {
+        if self.is_delay() {
+            return delays::lookup(self, input, at);
+        }
+
         let end_ms = input.window(at).end_ms.saturating_sub(input.lag_ms);
         let is_recent = end_ms > self.from_ms && at <= self.to_ms + CATCH_UP_MS;
         // One full disk can fail writes for hours, and any series that ended meanwhile would hold its rules as long.
@@ -135,7 +162,7 @@ impl Gap {
     /// Like [`Self::lookup`], but up to the middle of the range, if that lies in this open gap. A series that was not current
     /// then has only just resumed, in a partition that this node still takes to be down.
     pub(crate) fn midway_lookup(&self, input: &Input, at: TimestampMs) -> Option<TimeRange> {
-        let whole = self.lookup(input, at).filter(|_| self.is_open && input.range_ms > 0)?;
+        let whole = self.lookup(input, at).filter(|_| self.is_lasting() && self.is_open && input.range_ms > 0)?;
         let end_ms = whole.end_ms.saturating_sub(input.range_ms / 2);
         let is_in_gap = end_ms > self.from_ms + ONSET_MS + age_max_ms(input);
         (is_in_gap && !input.is_tested_for_absence).then(|| TimeRange::new(whole.start_ms, end_ms))
@@ -148,6 +175,10 @@ impl Gap {
         newest_ms: TimestampMs,
         end_ms: TimestampMs,
     ) -> Option<Effect> {
+        if self.is_delay() {
+            return delays::effect_of_series(self, input, newest_ms, end_ms);
+        }
+
         let has_resumed = !self.is_open && newest_ms > self.to_ms;
         // A sample from a moment of contact does not show that its series has gone on through a later loss.
         let onset_ms = self.last_onset_ms.filter(|onset_ms| *onset_ms < end_ms).unwrap_or(self.from_ms);
@@ -157,6 +188,9 @@ impl Gap {
 
     /// Returns the effect on all results of `input`, even if its series have current samples.
     pub(crate) fn effect_on_window(&self, input: &Input, at: TimestampMs) -> Option<Effect> {
+        if self.is_delay() {
+            return delays::effect_on_window(self, input, at);
+        }
         if !self.is_lasting() || self.is_open || at > self.to_ms + HOLD_MAX_MS {
             return None;
         }

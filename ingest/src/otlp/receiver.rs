@@ -152,10 +152,9 @@ impl Admission {
     /// Stores the request's points, with the same guarantees as [`crate::remote_write::Admission::write`].
     #[tracing::instrument(level = "debug", name = "otlp", skip_all, fields(tenant = %self.permit.tenant, bytes = body.len()))]
     pub async fn write(self, body: Bytes) -> Result<WriteSummary, ExportError> {
-        let receiver = self.permit.receiver();
         let message = self.message(body).await.inspect_err(|error| {
             if let ExportError::Write(error) = error {
-                receiver.count_refused(error);
+                self.permit.record_failure(error);
             }
         })?;
 

@@ -14,11 +14,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sink, WriteRequest};
-use pharos_model::{Clock, TenantId, TimestampMs};
+use pharos_model::{Clock, TenantId, TimeRange, TimestampMs};
 use pharos_overload::Permits;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::decoder::{Decoded, Decoder, SampleOrigins, Scratch};
+use super::delays::{DelaysByTenant, PushDelays, WAIT_NOTED_FROM};
 use super::in_flight::{Gate, Place};
 use super::limits::RequestLimits;
 use super::rejections::{INVALID_LABELS, RefusalObserver, RefusedSamples, Rejections};
@@ -100,6 +102,7 @@ pub struct Receiver {
     clock: Arc<dyn Clock>,
     metrics: Metrics,
     gate: Arc<Gate>,
+    delays: PushDelays,
     decoders: Arc<Semaphore>,
     ahead_ms: TimestampMs,
     senders: Senders,
@@ -129,6 +132,7 @@ impl Receiver {
             metadata,
             clock,
             gate: Gate::new(config.requests_in_flight_max, config.requests_waiting_max, metrics.waiting.clone()),
+            delays: PushDelays::default(),
             metrics,
             decoders: Arc::new(Semaphore::new(DECODERS_PER_CORE * cores)),
             ahead_ms: config.ahead_max.as_millis() as TimestampMs,
@@ -158,6 +162,17 @@ impl Receiver {
         self.gate.throttle(permits)
     }
 
+    /// Notes that this node has kept a push waiting for `waited`, or has told its sender to retry for lack of capacity.
+    pub fn note_delay(&self, tenant: &TenantId, waited: Duration) {
+        let now_ms = self.clock.now_ms();
+        self.delays.note(tenant, TimeRange::new(now_ms - waited.as_millis() as TimestampMs, now_ms));
+    }
+
+    /// Returns the delays since the last call.
+    pub fn take_delays(&self) -> DelaysByTenant {
+        self.delays.take()
+    }
+
     /// Returns the maximum accepted body size on the wire, in bytes.
     pub fn body_bytes_max(&self) -> usize {
         self.body_limits().compressed_bytes_max
@@ -178,12 +193,20 @@ impl Receiver {
             rules: TenantRules::default(),
             refusals: RefusalObserver::default(),
             tenant: tenant.clone(),
+            admitted: Instant::now(),
             place: Some(place),
         })
     }
 
     async fn place(&self, tenant: &TenantId) -> Result<Place, WriteError> {
-        self.gate.enter(tenant).await.inspect_err(|error| self.count_refused(error))
+        let arrived = Instant::now();
+        let place = self.gate.enter(tenant).await;
+
+        let waited = arrived.elapsed();
+        if place.is_err() || waited >= WAIT_NOTED_FROM {
+            self.note_delay(tenant, waited);
+        }
+        place.inspect_err(|error| self.count_refused(error))
     }
 
     /// Counts a request that was rejected as a whole.
@@ -448,6 +471,7 @@ pub(crate) struct RequestPermit {
     pub(crate) rules: TenantRules,
     pub(crate) refusals: RefusalObserver,
     pub(crate) tenant: TenantId,
+    admitted: Instant,
     /// `None` during a slow upload.
     place: Option<Place>,
 }
@@ -480,7 +504,15 @@ impl RequestPermit {
     /// whole request and is counted in the metrics.
     pub(crate) async fn write<D: Decode + Send + 'static>(&self, request: D) -> Result<(D, Total), WriteError> {
         let written = self.receiver.write(self, request).await;
-        written.inspect_err(|error| self.receiver.count_refused(error))
+        written.inspect_err(|error| self.record_failure(error))
+    }
+
+    /// Records an error that applies to the whole request.
+    pub(crate) fn record_failure(&self, error: &WriteError) {
+        self.receiver.count_refused(error);
+        if matches!(error, WriteError::NoMemory | WriteError::Append(AppendError::Overloaded { .. })) {
+            self.receiver.note_delay(&self.tenant, self.admitted.elapsed());
+        }
     }
 }
 

@@ -668,3 +668,25 @@ async fn a_slow_upload_lets_others_pass_and_then_needs_a_place_again() {
     let (uploaded, other) = tokio::join!(slow.upload(slow_body()), admit());
     assert!(other.is_ok() && matches!(uploaded, Err(WriteError::Busy { max: 1 })));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_push_that_waits_for_seconds_or_in_vain_is_noted_as_delayed() {
+    let bench = Bench::with(|config| {
+        config.requests_in_flight_max = 1;
+        config.requests_waiting_max = 1;
+    });
+    let tenant = TenantId::anonymous();
+    let admit = || Admission::in_turn(&bench.receiver, &tenant, RequestHeaders::default());
+
+    for (busy_seconds, delayed_ms) in [(1, None), (3, Some(3_000)), (60, Some(5_000))] {
+        let first = admit().await.unwrap();
+        let finish = async {
+            tokio::time::sleep(Duration::from_secs(busy_seconds)).await;
+            drop(first);
+        };
+        drop(tokio::join!(admit(), finish));
+
+        let delay = bench.receiver.take_delays().remove(&Some(tenant.clone()));
+        assert_eq!(delay.map(|period| period.end_ms - period.start_ms), delayed_ms);
+    }
+}

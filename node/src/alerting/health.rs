@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use pharos_alerting::notifier::{Alert, AlertBatch, Notifier};
 use pharos_alertmanager::dispatch::StaleRules;
+use pharos_ingest::receive::Receiver;
 use pharos_ingest::scrape::ScrapeStatus;
 use pharos_model::supervisor::Need;
 use pharos_model::{Feature, LabelSet, NodeId, TimestampMs, metrics};
@@ -63,7 +64,7 @@ struct Report {
     /// The alerting rules that the node cannot evaluate, by group.
     stale_rules: BTreeMap<String, BTreeSet<String>>,
     time_zone: String,
-    /// `None` on a node without rules, and on one of an older release.
+    /// `None` on a node of an older release.
     history: Option<SharedPeriods>,
     starved_targets: Vec<StarvedTarget>,
 }
@@ -73,6 +74,7 @@ pub(crate) struct HealthMonitor {
     pub node: Arc<Node>,
     pub rules: Arc<RuleManager>,
     pub scrapes: ScrapeStatus,
+    pub receiver: Arc<Receiver>,
     pub alertmanager: Arc<OwnAlertmanager>,
     pub tenants: Tenants,
     pub views: Arc<ClusterViews>,
@@ -104,16 +106,21 @@ impl HealthMonitor {
     pub(crate) fn start(&self, registry: &Registry) -> prometheus::Result<()> {
         let help = "Whether rules keep their firing alerts from being resolved, because recent samples may be missing.";
         let held = metrics::register(registry, IntGauge::new("pharos_rule_alerts_held", help)?)?;
-        self.node.tasks.spawn("alerting-health", Need::Optional, (self.clone(), held), |(it, held)| it.run(held));
+        let help = "Tenants whose pushes some node has delayed in the last two minutes. More than 128 count as 129.";
+        let delayed = metrics::gauge(registry, "pharos_rule_delayed_tenants", help)?;
+
+        let state = (self.clone(), held, delayed);
+        self.node.tasks.spawn("alerting-health", Need::Optional, state, |(it, held, delayed)| it.run(held, delayed));
         Ok(())
     }
 
-    async fn run(self, held: IntGauge) {
+    async fn run(self, held: IntGauge, delayed: IntGauge) {
         let mut previous = Previous::default();
         loop {
             let check = async {
                 self.check(&mut previous).await;
                 self.show_hold(&held);
+                delayed.set(self.node.gaps.tracker.lock().recent_delays(self.node.clock().now_ms()) as i64);
             };
             // A peer that has just died delays a check. Skipping the next one could miss every loss of a crash loop.
             join(pharos_tick::tick(INTERVAL), check).await;
@@ -138,13 +145,14 @@ impl HealthMonitor {
         if self.has_rules {
             self.observe_quorum(&reachability, previous);
         }
+        node.record_delays(self.receiver.take_delays());
         let failure = node.router().health().longest_failure(node.clock().monotonic());
         let own = Report {
             appends_failed_for_ms: failure.as_ref().map(|failure| failure.lasted.as_millis() as u64),
             stale_rules: self.tenants.stale_rules().into_iter().chain(self.rules.stale_rules()).collect(),
             time_zone: local_zone::description(),
             starved_targets: starved::targets(node, &self.scrapes),
-            history: self.has_rules.then(|| node.gaps.tracker.lock().shared(node.clock().now_ms())),
+            history: Some(node.gaps.tracker.lock().shared(node.clock().now_ms())),
         };
         serve_alerting(&node.handlers, &self.alertmanager, Some((self.tenants.clone(), Raw(own.to_bytes()))));
         let mut reports = self.reports_of(&reachability.peers).await;

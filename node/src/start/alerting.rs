@@ -112,6 +112,7 @@ impl Alerting {
             node: store.node.clone(),
             rules: self.rules.manager().clone(),
             scrapes: inputs.ingestion.scraping.status(),
+            receiver: inputs.ingestion.receiver.clone(),
             alertmanager: self.alertmanager.clone(),
             tenants: self.tenants.clone(),
             views: queries.views.clone(),

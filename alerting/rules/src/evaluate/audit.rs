@@ -112,7 +112,7 @@ impl EvaluationContext<'_> {
         Ok(true)
     }
 
-    /// Adds `doubt` for each series that has no current sample at the end of `range`.
+    /// Adds `doubt` for each series that has no current sample at the end of `range`, with at most the effect of that series.
     async fn check_series(
         &self,
         input: &Input,
@@ -122,17 +122,19 @@ impl EvaluationContext<'_> {
         doubts: &mut Doubts,
     ) -> Result<(), String> {
         let found = self.store.newest(input.matchers.clone(), range).await?;
-        let (current, old): (Vec<_>, Vec<_>) =
-            found.into_iter().partition(|newest| gap.effect_of_series(input, newest.ts, range.end_ms).is_none());
-        if old.is_empty() {
+        let effect_of = |newest_ms: TimestampMs| gap.effect_of_series(input, newest_ms, range.end_ms);
+        if found.iter().all(|newest| effect_of(newest.ts).is_none()) {
             return Ok(());
         }
 
         let result_of = |series: &LabelSet| series.filter(|name| input.preserved.contains(name));
-        let with_current_series: HashSet<LabelSet> = current.iter().map(|newest| result_of(&newest.labels)).collect();
-        for newest in old {
-            let is_bounded = with_current_series.contains(&result_of(&newest.labels));
-            doubts.add(input, newest.labels, Doubt { is_bounded, ..doubt.clone() });
+        let current = found.iter().filter(|newest| effect_of(newest.ts).is_none());
+        let with_current_series: HashSet<LabelSet> = current.map(|newest| result_of(&newest.labels)).collect();
+        for newest in found {
+            let Some(effect) = effect_of(newest.ts).min(Some(doubt.effect)) else { continue };
+            // A sender can stay behind for as long as an overload lasts.
+            let is_bounded = gap.is_delay() || with_current_series.contains(&result_of(&newest.labels));
+            doubts.add(input, newest.labels, Doubt { effect, is_bounded, ..doubt.clone() });
         }
         Ok(())
     }

@@ -5,6 +5,7 @@
 use pharos_model::{Periods, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
+use super::delays::{Delay, Delays};
 use super::outage::Outage;
 use super::{
     CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, KEPT_MS, LASTING_MS, ONGOING_MS, PAUSE_WITHOUT_SPARE_MAX_MS, RELAPSE_MS,
@@ -31,6 +32,8 @@ pub struct SharedPeriods {
     now_ms: TimestampMs,
     working: Vec<Period>,
     failed_writes: Vec<Period>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    delayed_pushes: Vec<Delay>,
 }
 
 #[derive(Debug, Default)]
@@ -44,6 +47,7 @@ pub struct GapTracker {
     /// The failed writes that nodes have reported.
     failures: Vec<Gap>,
     starvations: Starvations,
+    delays: Delays,
     /// The outages from this node's disk, and the time up to which it had stored samples when it started. They count only
     /// for the time before the first period.
     saved_outages: Vec<Gap>,
@@ -86,6 +90,16 @@ impl GapTracker {
         self.starvations.record(targets, now);
     }
 
+    pub fn record_delay(&mut self, delay: Delay, now: TimestampMs) {
+        self.delays.tidy(now);
+        self.delays.record(delay, now);
+    }
+
+    /// Returns the number of delays after which senders may still be catching up.
+    pub fn recent_delays(&self, now: TimestampMs) -> usize {
+        self.delays.recent(now).count()
+    }
+
     /// See [`Starvations::orphaned`].
     pub fn orphaned_starvations(&self, now: TimestampMs) -> Vec<StarvedTarget> {
         self.starvations.orphaned(now)
@@ -96,13 +110,15 @@ impl GapTracker {
         let failed_writes = failed_writes.map(|gap| Period { from_ms: gap.from_ms, to_ms: gap.to_ms }).collect();
         let working =
             self.working.iter().map(|range| Period { from_ms: range.start_ms, to_ms: range.end_ms }).collect();
-        SharedPeriods { now_ms: now, working, failed_writes }
+        let delayed_pushes = self.delays.recent(now).cloned().collect();
+        SharedPeriods { now_ms: now, working, failed_writes, delayed_pushes }
     }
 
     pub fn merge(&mut self, peer: &SharedPeriods, now: TimestampMs) {
         if (peer.now_ms - now).abs() <= CLOCK_DIFFERENCE_MAX_MS {
             self.working.insert_all(peer.working.iter().map(|period| TimeRange::new(period.from_ms, period.to_ms)));
             peer.failed_writes.iter().for_each(|period| self.add_failure(Cause::FailedWrites, *period));
+            peer.delayed_pushes.iter().for_each(|delay| self.delays.record(delay.clone(), now));
             self.tidy(now);
         }
     }
@@ -114,7 +130,10 @@ impl GapTracker {
         let known_from = self.working.first().map_or(now, |period| period.start_ms);
         let saved = self.saved_outages.iter().filter(|gap| gap.to_ms <= known_from).cloned();
         let all = saved.chain(outages).chain(failures).chain(self.starvations.gaps(now));
-        all.filter(|gap| now - gap.to_ms <= KEPT_MS).collect()
+
+        let mut gaps: Vec<Gap> = all.filter(|gap| now - gap.to_ms <= KEPT_MS).collect();
+        gaps.extend(self.delays.gaps(&gaps, now));
+        gaps
     }
 
     /// Returns whether a lasting outage has not ended yet. A moment of contact does not end it.
@@ -171,6 +190,7 @@ impl GapTracker {
     /// Drops what is old. Times in the future are from before the clock was set back.
     fn tidy(&mut self, now: TimestampMs) {
         self.failures.retain(|gap| (-CLOCK_DIFFERENCE_MAX_MS..=KEPT_MS).contains(&(now - gap.to_ms)));
+        self.delays.tidy(now);
 
         let until_now = self.working.iter().map(|it| TimeRange::new(it.start_ms, it.end_ms.min(now)));
         let mut working: Vec<TimeRange> = until_now.filter(|it| !it.is_empty()).collect();

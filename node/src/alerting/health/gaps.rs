@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use pharos_fs::{FileSystem, read_all, replace};
+use pharos_ingest::receive::DelaysByTenant;
 use pharos_model::{Layout, TenantId, TimestampMs};
 use pharos_replica::off_thread;
-use pharos_rules::gap::{Cause, Gap, GapTracker, StarvedTarget};
+use pharos_rules::gap::{Cause, Delay, Gap, GapTracker, StarvedTarget};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
@@ -85,13 +86,23 @@ impl Node {
         self.gaps.tracker.lock().record_starved(targets, self.clock.now_ms());
     }
 
+    /// Tells the rules that these pushes are late, and keeps the time from counting against their sources.
+    pub(super) fn record_delays(&self, delays: DelaysByTenant) {
+        let now = self.clock.now_ms();
+        for (tenant, period) in delays {
+            tenant.iter().for_each(|tenant| self.sources().note_overload(tenant));
+
+            let tenant = tenant.map(|tenant| tenant.as_str().to_owned());
+            let delay = Delay { tenant, from_ms: period.start_ms, to_ms: period.end_ms };
+            self.gaps.tracker.lock().record_delay(delay, now);
+        }
+    }
+
     /// Returns the recent gaps in the samples of a tenant.
     pub(crate) fn gaps_of(&self, tenant: &TenantId, layout: impl FnOnce() -> Layout) -> Vec<Gap> {
         let now = self.clock.now_ms();
         let mut gaps = self.gaps.tracker.lock().gaps(now, false);
-        gaps.retain(
-            |gap| !matches!(&gap.cause, Cause::FailedScrapes { tenant: other, .. } if other != tenant.as_str()),
-        );
+        gaps.retain(|gap| gap.cause.concerns(tenant.as_str()));
 
         let is_newest_outage =
             |gap: &&mut Gap| gap.to_ms == now && matches!(gap.cause, Cause::Outage | Cause::Interruption);

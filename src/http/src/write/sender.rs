@@ -1,6 +1,7 @@
 //! Attributes the refusals of a push to its tenant and its client.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::StatusCode;
 use http::request::Parts;
@@ -42,6 +43,10 @@ impl Sender {
     }
 
     pub(crate) fn record_body_error(&self, error: &BodyError) {
+        if matches!(error, BodyError::Full { .. }) {
+            self.app.receiver.note_delay(&self.tenant, Duration::ZERO);
+        }
+
         match error {
             // The client has gone, and sees a network error instead of the status.
             BodyError::Broken(_) => self.record_whole(RETRY_LATER, error.to_string()),
@@ -50,10 +55,6 @@ impl Sender {
     }
 
     pub(crate) fn record_write_error(&self, error: &WriteError) {
-        if matches!(error, WriteError::Busy { .. } | WriteError::Shed | WriteError::NoMemory) {
-            self.app.node.sources().note_overload(&self.tenant);
-        }
-
         match error {
             // The observer has seen the samples of the first, and the others are the normal course of an HA pair.
             WriteError::PartlyRejected { .. } | WriteError::AwaitsElection { .. } | WriteError::AwaitsDelta => {}

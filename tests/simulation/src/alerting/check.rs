@@ -134,7 +134,7 @@ impl Oracle<'_> {
     /// While rules cannot run, the heartbeat stops.
     fn false_heartbeat(&self, second: u64) -> Option<Finding> {
         let mut unstored = last(second, HEARTBEAT_WITHOUT_WRITES + PUSH_SECONDS + DETECTION);
-        let is_blocked = |at| !self.cluster.stored.contains(&at) && !self.plan.has_fault(FaultKind::LateSender, at);
+        let is_blocked = |at| !self.cluster.stored.contains(&at) && !self.plan.blocks_sender(at);
         // A new leader sends the alerts that it has restored just before it evaluates their rules.
         let vouched = second.saturating_sub(HEARTBEAT_WITHOUT_EVALUATION + DETECTION)..=second + EVALUATION_SECONDS;
         let reason = if last(second, HEARTBEAT_WITHOUT_QUORUM + DETECTION).all(|at| self.lacks_quorum(at)) {
@@ -183,10 +183,10 @@ impl Oracle<'_> {
         (0..self.plan.machines).filter(is_running).count() < 2
     }
 
-    /// Returns whether the sender of an alert's series is cut off, or a node has had no memory to scrape its target.
+    /// Returns whether the sender of an alert's series is blocked, or a node has had no memory to scrape its target.
     fn lacks_input(&self, rule: Rule, alert: &Alert, second: u64) -> bool {
         if rule.is_pushed() {
-            return self.plan.has_fault(FaultKind::LateSender, second);
+            return self.plan.blocks_sender(second);
         }
         self.cluster.starved.contains(&(second, alert.clone()))
     }

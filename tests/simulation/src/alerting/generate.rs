@@ -73,6 +73,11 @@ pub(super) fn generate(seed: u64) -> Plan {
         let until = (from + random.u64(10..120)).min(ended + 30);
         plan.faults.push(Fault { kind: FaultKind::Starved { machine }, from, until });
     }
+    if plan.rules.iter().any(|rule| rule.is_pushed()) && random.u8(..3) == 0 {
+        // The backlog of an outage often overloads the nodes that have just returned.
+        let from = ended + random.u64(..60) - 20;
+        plan.faults.push(Fault { kind: FaultKind::Overloaded, from, until: from + random.u64(10..180) });
+    }
     plan
 }
 

@@ -61,6 +61,8 @@ pub(super) enum FaultKind {
     StoreOutage,
     /// The sender cannot reach the cluster, and catches up afterwards.
     LateSender,
+    /// The nodes have no capacity for the pushes of the sender, and tell it to retry.
+    Overloaded,
     /// The machine has no memory for its scrapes, but works otherwise.
     Starved {
         machine: usize,
@@ -113,6 +115,11 @@ impl Plan {
 
     pub(super) fn has_fault(&self, kind: FaultKind, second: u64) -> bool {
         self.faults.iter().any(|fault| fault.kind == kind && fault.covers(second))
+    }
+
+    /// Returns whether the sender gets no sample through, even if the cluster has a quorum.
+    pub(super) fn blocks_sender(&self, second: u64) -> bool {
+        self.has_fault(FaultKind::LateSender, second) || self.has_fault(FaultKind::Overloaded, second)
     }
 
     pub(super) fn has_symptom(&self, rule: Rule, instance: usize, at: Duration) -> bool {

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_ingest::receive::WriteError;
+use pharos_ingest::receive::{ReceiverConfig, WriteError};
 use pharos_ingest::remote_write::{Admission, RequestHeaders};
 use pharos_model::TenantId;
 use pharos_node::App;
@@ -13,7 +13,7 @@ use pharos_watch::Latest;
 use prost::Message;
 use tokio::sync::{oneshot, watch};
 
-use super::plan::Plan;
+use super::plan::{FaultKind, Plan};
 use super::process::Process;
 use super::rule::{INSTANCES, Rule};
 use crate::cluster::Violation;
@@ -114,10 +114,26 @@ impl Sender {
         let body = snap::raw::Encoder::new().compress_vec(&WriteRequest { series }.encode_to_vec());
         let body = body.expect("the request is small");
 
+        let is_overloaded = plan.has_fault(FaultKind::Overloaded, now.as_secs());
         let (respond, response) = oneshot::channel();
-        to.spawn(async move { drop(respond.send(Box::pin(write(app, body)).await)) });
+        to.spawn(async move {
+            let _others = if is_overloaded { take_all_places(&app).await } else { Vec::new() };
+            drop(respond.send(Box::pin(write(app, body)).await));
+        });
         self.request = Some(InFlight { deadline: now + TIMEOUT, link: to.host.link.subscribe(), response });
     }
+}
+
+/// Returns the requests of other senders that leave no place for a further one.
+async fn take_all_places(app: &App) -> Vec<Admission> {
+    let tenant = TenantId::anonymous();
+    let mut requests = Vec::new();
+    while requests.len() < ReceiverConfig::new(0).requests_in_flight_max
+        && let Ok(request) = Admission::in_turn(&app.receiver, &tenant, RequestHeaders::default()).await
+    {
+        requests.push(request);
+    }
+    requests
 }
 
 /// Does what the route for remote write does.

@@ -81,6 +81,28 @@ async fn an_open_outage_holds_an_aggregate_for_a_bounded_time_if_some_of_its_ser
 }
 
 #[tokio::test(start_paused = true)]
+async fn delayed_pushes_hold_only_a_series_that_lags_and_for_a_bounded_time() {
+    let bench = Bench::new();
+    let from_ms = bench.clock.now_ms();
+    let cause = Cause::DelayedPushes { tenant: None };
+    bench.set_gap(Gap { is_open: true, ..Gap::closed(cause, from_ms, from_ms + 3_600_000) });
+    bench.pass(20).await;
+    bench.apply("{alert: A, expr: up}").await;
+
+    let mut alerts = Vec::new();
+    for _ in 0..3 {
+        for _ in 0..14 {
+            // The first series is scraped, and the second is pushed late.
+            bench.put_now("1", 1.0);
+            bench.store.put("up", "2", bench.clock.now_ms() - 90_000, 1.0);
+            bench.pass(10).await;
+        }
+        alerts.push(bench.last_rule().0.len());
+    }
+    assert_eq!(alerts, [1, 1, 2], "every 140 s");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_recording_rule_warns_while_it_may_read_a_gap() {
     let bench = Bench::new();
     bench.apply("{record: r, expr: up}").await;

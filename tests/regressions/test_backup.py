@@ -455,7 +455,7 @@ def test_a_new_leader_that_waits_for_the_store_does_not_understate_what_is_unshi
 
     variables = environment(group.folder, mock(respond), **STATIC_KEYS)
     node = group.pharos(pharos, ONE_PARTITION, "--object-store=s3://right/p", environment=variables).ready()
-    write(node, series("m", [now()]))
+    write(node, series("m", [now() - 10 * MINUTE]))
     wait_shipped(node)
     write(node, series("later", [now()]))
     written = time.monotonic()
@@ -465,6 +465,7 @@ def test_a_new_leader_that_waits_for_the_store_does_not_understate_what_is_unshi
     start_with(node).ready()
     assert is_listing.wait(30)
     assert time.monotonic() - written <= unshipped_seconds(node)
+    eventually("the metric counts the whole head", lambda: metric(node, "pharos_storage_unshipped_age_seconds") >= 600, 5)
     may_list.set()
     wait_shipped(node)
 

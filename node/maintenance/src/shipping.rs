@@ -86,7 +86,7 @@ pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
 fn report(local: &LocalPartitions) -> ShippingReport {
     // The shipper of a former leader runs on for a moment, and knows nothing of the newest samples.
     let led = local.shippers.statuses().into_iter().filter(|(partition, _)| local.led_partition(*partition).is_some());
-    // A missing partition gets a warning, whereas an age that is too low would claim that samples are safe.
+    // A missing partition gets a warning, whereas an estimate would pass for its true age.
     let known = led.filter(|(_, status)| !status.is_preliminary);
     let partitions = known.map(|(partition, status)| PartitionShipping {
         partition: partition.0,

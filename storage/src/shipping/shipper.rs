@@ -47,7 +47,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct ShippingStatus {
     /// The time since the oldest change that may not be in the object store was applied. Zero if there is none.
     pub unshipped_age: Duration,
-    /// Whether a new leader has yet to find out what earlier leaders left unshipped. The age may then be too low.
+    /// Whether a new leader has yet to find out what earlier leaders left unshipped. The age is then only an estimate.
     pub is_preliminary: bool,
     /// The reason why the last attempt failed, if it did.
     pub error: Option<String>,
@@ -78,7 +78,7 @@ struct Progress {
     shipped: Option<u64>,
     /// The monotonic time up to which all changes are in the object store.
     caught_up_ms: i64,
-    /// Whether `caught_up_ms` is still just the start of this leadership.
+    /// Whether `caught_up_ms` is still just the start of this leadership, or the time of the oldest sample.
     is_preliminary: bool,
     error: Option<String>,
     foreign: Option<ForeignObject>,
@@ -291,13 +291,16 @@ impl Shipper {
         if work.has_surveyed || self.progress.peek(|progress| progress.shipped.is_some()) {
             return Ok(());
         }
+
+        // The store may be slow to respond, and until then no sample is known to be in it.
+        let oldest_ms = self.look(oldest_sample_ms).await?;
+        if let Some(caught_up_ms) = oldest_ms.map(|oldest_ms| self.monotonic_ms_at(oldest_ms)) {
+            self.progress.send_modify(|progress| progress.caught_up_ms = caught_up_ms);
+        }
+
         let listing = self.list().await.map(|stored| stored.listing);
         let shipped_until_ms = listing.as_ref().ok().and_then(|listing| Some(listing.current()?.last()?.until_ms));
-        let since_ms = match shipped_until_ms {
-            Some(until_ms) => Some(until_ms),
-            None => self.look(oldest_sample_ms).await?,
-        };
-        match since_ms {
+        match shipped_until_ms.or(oldest_ms) {
             Some(since_ms) => self.record_unshipped_since(since_ms),
             None => self.progress.send_modify(|progress| progress.is_preliminary = false),
         }
@@ -330,9 +333,12 @@ impl Shipper {
     }
 
     fn record_unshipped_since(&self, since_ms: TimestampMs) {
-        let age_ms = self.context.clock.now_ms().saturating_sub(since_ms).max(0);
-        let caught_up_ms = self.context.monotonic_ms().saturating_sub(age_ms);
-        self.record_progress(None, caught_up_ms);
+        self.record_progress(None, self.monotonic_ms_at(since_ms));
+    }
+
+    fn monotonic_ms_at(&self, time_ms: TimestampMs) -> i64 {
+        let age_ms = self.context.clock.now_ms().saturating_sub(time_ms).max(0);
+        self.context.monotonic_ms().saturating_sub(age_ms)
     }
 
     fn record_progress(&self, shipped: Option<u64>, caught_up_ms: i64) {

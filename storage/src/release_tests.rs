@@ -130,7 +130,7 @@ fn a_series_is_silent_after_two_of_its_intervals_and_half_a_minute() {
         node.append(&series("regular"), second as i64 * 1_000, 1.0);
     }
     node.append(&series("once"), 15_000, 1.0);
-    for (idle_s, expected) in [(16, (2, false)), (17, (2, true)), (59, (2, true)), (60, (1, false)), (300, (0, false))]
+    for (idle_s, expected) in [(18, (2, false)), (19, (2, true)), (59, (2, true)), (60, (1, false)), (300, (0, false))]
     {
         sweep_at(&node, 65_515 + idle_s);
         assert_eq!((active(&node), node.partition.ending_bytes().unwrap().overdue > 0), expected, "{idle_s}");

@@ -61,12 +61,13 @@ def test_new_pods_wait_for_old_ones_whose_next_sample_is_not_due_yet(group, phar
 
 def test_an_explosion_holds_up_the_live_series_of_its_sender_only_briefly(group, pharos):
     """A sender that waits sends nothing else, which must not be taken for the end of its series."""
-    server = group.pharos(pharos, "--storage.head.max-memory=2MB", ONE_PARTITION).ready()
-    for _ in range(2):
-        write(server, pods(0, now(), count=35))
-        time.sleep(1)
-    explosion = b"".join(series("requests", [now()], id=f"{n:032}") for n in range(4000))
-    status, body = server.write(compressed(pods(0, now(), count=35), explosion))
+    server, at = group.pharos(pharos, "--storage.head.max-memory=2MB", ONE_PARTITION).ready(), now() - 10 * MINUTE
+    # With an interval of a minute, the series are not overdue before the explosion, however slow the machine is.
+    for scraped_at in (at - 2 * MINUTE, at - MINUTE):
+        write(server, pods(0, scraped_at, count=35))
+        time.sleep(2.2)
+    explosion = b"".join(series("requests", [at], id=f"{n:032}") for n in range(4000))
+    status, body = server.write(compressed(pods(0, at, count=35), explosion))
     assert status == 400 and b'label "id" of metric "requests"' in body, body
 
 

@@ -16,6 +16,9 @@ use crate::record::SeriesRef;
 const SILENCE_EXTRA_S: u16 = 30;
 /// A series whose interval is unknown is silent after this time.
 const SILENCE_DEFAULT_S: u16 = 300;
+/// A series is overdue after its interval and more than this. The clock has whole seconds and is set once a second, so
+/// the series is then at least two seconds late. The memory guard cannot have caused that in the first moments of a hold.
+const OVERDUE_EXTRA_S: u16 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
@@ -133,7 +136,7 @@ impl Head {
                     let idle_s = now_s.wrapping_sub(at_s);
                     let interval_s = u16::from(interval_s);
                     let silence_s = if interval_s == 0 { SILENCE_DEFAULT_S } else { 2 * interval_s + SILENCE_EXTRA_S };
-                    let is_overdue = interval_s > 0 && idle_s > interval_s + 1;
+                    let is_overdue = interval_s > 0 && idle_s > interval_s + OVERDUE_EXTRA_S;
                     let is_awaited = is_overdue || (interval_s > 0 && idle_s >= awaited_s);
 
                     if idle_s >= silence_s && self.can_release(Slot(slot)) {

@@ -23,7 +23,8 @@ const STALL_MAX: Duration = Duration::from_secs(20);
 const HOLD_MAX: Duration = Duration::from_secs(180);
 /// The part of the budget from which overdue series count. Some series are always overdue, because senders batch.
 const OVERDUE_MIN: f64 = 0.1;
-/// Series that are overdue this early in a hold cannot be so because the hold has blocked their sender.
+/// Series that are overdue this early in a hold cannot be so because the hold has blocked their sender. A head counts
+/// only those as overdue that are at least two seconds late.
 const UNBIASED: Duration = Duration::from_millis(1_500);
 /// A hold continues while series that take this part of the budget have had no sample since it began, however long their
 /// interval is. That needs the heads to have had room for [`CALM_MIN`] before the hold.

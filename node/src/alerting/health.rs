@@ -181,13 +181,12 @@ impl HealthMonitor {
             needs_outage_alert: false,
             by_group: reports.into_iter().flat_map(|(_, report)| report.stale_rules).collect(),
         };
-        self.tenants.set_stale_rules(&stale);
-        if let Some(alertmanager) = self.alertmanager.get() {
-            alertmanager.set_stale_rules(stale);
-        }
         if is_quorum_lost && !was_quorum_lost {
+            // An Alertmanager that has just started stops waiting for alerts once it knows that nodes are missing.
+            self.set_stale_rules(StaleRules { are_nodes_missing: false, ..stale.clone() });
             self.recall_alerts();
         }
+        self.set_stale_rules(stale);
 
         if let Some(failure) = failure.filter(|failure| failure.lasted >= APPENDS_FAIL_FOR)
             && let Some(own) = reachability.topology.members.get(&node.id())
@@ -250,6 +249,13 @@ impl HealthMonitor {
 
         if previous.saving.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
             previous.saving = gaps.save(now).map(|save| AbortOnDropHandle::new(tokio::spawn(save)));
+        }
+    }
+
+    fn set_stale_rules(&self, stale: StaleRules) {
+        self.tenants.set_stale_rules(&stale);
+        if let Some(alertmanager) = self.alertmanager.get() {
+            alertmanager.set_stale_rules(stale);
         }
     }
 

@@ -32,8 +32,8 @@
 #   PHAROS_SCRAPES        Recorded scrapes of real exporters.
 #
 # Longer checks
-#   make test-long RELEASED=FILE      Runs test-all with 300 seeds and the long tests, then test-upgrade, test-kubernetes, jepsen-short
-#                         and jepsen-disasters. Jepsen uses a release build and the promised time bounds, so the machine must be idle.
+#   make test-long RELEASED=FILE      Runs test-all with 300 seeds and the long tests, then simulate-rules, test-upgrade, test-kubernetes,
+#                         jepsen-short and jepsen-disasters. Jepsen uses a release build and the promised time bounds, so the machine must be idle.
 #                         PARTS="test-unit test-rest" runs only these goals, with the same settings.
 #   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
 #   make test-kubernetes RELEASED=FILE   Installs, upgrades, drains and scales the Helm chart on three kubelets in throwaway namespaces,
@@ -136,7 +136,7 @@ test-all:
 
 test-long: peers-long
 	@SEEDS=$(or $(SEEDS),300) PHAROS_LONG_TESTS=1 AT_ONCE=1 PHAROS_RELEASED=$(abspath $(RELEASED)) \
-		tests/run.sh $(or $(PARTS),test-all test-upgrade test-kubernetes jepsen-short jepsen-disasters)
+		tests/run.sh $(or $(PARTS),test-all simulate-rules test-upgrade test-kubernetes jepsen-short jepsen-disasters)
 
 # No test runs `versus` or the other examples, so only the lints check them.
 test-build:
@@ -146,6 +146,8 @@ test-build:
 LONG_TESTS = $(if $(PHAROS_LONG_TESTS),,$(shell grep '^[a-z]' tests/long-tests.txt))
 # test-rest runs the unit tests that have one of these words in their names, because they are exhaustive.
 SLOW_UNIT_TESTS = _at_any_byte_
+# The seeds of test-long would make this test exceed the time limit of cargo-nextest, so simulate-rules runs them.
+RULE_SIMULATION = alerts_match_an_undisturbed_node
 FEATURE_NODE_TESTS = $(shell grep '^[a-z_]*::' tests/main-features.txt)
 FEATURE_REGRESSIONS = $(shell grep '^test_' tests/main-features.txt | paste -s | sed 's/\t/ or /g')
 # The names of the integration tests of the crate in the folder $(1).
@@ -156,7 +158,7 @@ WORKSPACE_TEST = PHAROS_SIM_SEEDS=$(or $(SEEDS),10) tests/cargo-test.sh --worksp
 REGRESSIONS = PHAROS=$(or $(PHAROS),$(DEBUG_PHAROS)) tests/regressions/run.sh $(if $(PHAROS_LONG_TESTS),,-m 'not long')
 
 test-unit:
-	@$(WORKSPACE_TEST) --lib -- $(patsubst %,--skip %,$(SLOW_UNIT_TESTS) $(LONG_TESTS))
+	@$(WORKSPACE_TEST) --lib -- $(patsubst %,--skip %,$(SLOW_UNIT_TESTS) $(LONG_TESTS) $(if $(PHAROS_LONG_TESTS),$(RULE_SIMULATION)))
 
 test-features:
 	@tests/run.sh test-features-node test-features-regressions
@@ -268,7 +270,7 @@ simulate-nodes simulate-rules:
 	PHAROS_SIM_SEEDS=$(or $(SEEDS),300) PHAROS_SIM_FIRST=$(or $(FROM),1) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
 		$(CARGO) $(if $(OPTIMIZED),--config tests/simulation/optimized.toml) \
 		test -p pharos -p pharos-simulation --lib -- --nocapture \
-		$(if $(filter simulate-rules,$@),alerts_match_an_undisturbed_node,nodes_keep_their_promises)
+		$(if $(filter simulate-rules,$@),$(RULE_SIMULATION),nodes_keep_their_promises)
 
 simulate-scale:
 	PHAROS_SIM_NODES=$(or $(NODES),100) $(CARGO) test -p pharos -p pharos-cluster --lib -- --nocapture simulation::scale

@@ -25,6 +25,7 @@ use crate::client::{Client, WriteOutcome, encode};
 use crate::destination::Destination;
 use crate::disaster::Disaster;
 use crate::env::abilities::{Abilities, impossible};
+use crate::env::coverage::SAMPLES_REFUSED;
 use crate::env::{Alerting, Endpoint, Environment, EnvironmentOptions, command, isolation};
 use crate::history::{Action, Event, EventDetails, Kind, Mark, Recorder, Sample, outages};
 use crate::nemesis::schedule::{Detail, Schedule, Step};
@@ -114,7 +115,8 @@ pub fn judge(events: &[Event], facts: &Facts) -> Vec<Verdict> {
         verdicts.push(check::scrape::check(events, &scrape_bounds(events, facts)));
     }
     if has(|action| matches!(action, Action::ScrapeView(_))) {
-        verdicts.push(check::whole_scrapes::check(events));
+        let refused = facts.coverage.get(SAMPLES_REFUSED).map_or(0, |samples| *samples as usize);
+        verdicts.push(check::whole_scrapes::check(events, refused));
     }
     if has(|action| matches!(action, Action::Alerts(_))) {
         verdicts.push(check::alerts::check(events));

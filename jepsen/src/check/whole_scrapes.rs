@@ -1,15 +1,20 @@
 //! S-whole: checks that a query sees all of a scrape or none of it. Covers promise W10.
 //!
 //! - torn: the first and the last line of a target show different scrapes, or only one of them has ended.
-//! - new series missing: the series that a visible scrape has created is not visible.
+//! - new series missing: the series that a visible scrape has created is not visible, and no refusal accounts for it.
 //! - up apart: `up` is 1 at another time than that of the visible scrape.
+
+use std::collections::BTreeSet;
 
 use super::Verdict;
 use crate::history::{Action, Event};
 
-pub fn check(events: &[Event]) -> Verdict {
+/// `refused` is the number of samples that the nodes report as refused for lack of memory. Each accounts for the new series
+/// of one scrape.
+pub fn check(events: &[Event], refused: usize) -> Verdict {
     let mut verdict = Verdict::new("S-whole");
     let mut seen = 0;
+    let mut accounted = BTreeSet::new();
 
     for event in events {
         let Action::ScrapeView(view) = &event.action else { continue };
@@ -21,7 +26,12 @@ pub fn check(events: &[Event]) -> Verdict {
         }
         // While two nodes scrape a target (W5), both new series are stored, but only one sample of the others.
         if view.newest_series < view.first {
-            verdict.violate("new series missing", detail);
+            let scrape = (&view.target, view.first);
+            if accounted.len() < refused {
+                accounted.insert(scrape);
+            } else if !accounted.contains(&scrape) {
+                verdict.violate("new series missing", detail);
+            }
         }
         if view.up_ahead_ms.is_some_and(|ahead_ms| ahead_ms != 0) {
             verdict.violate("up apart", detail);
@@ -29,6 +39,7 @@ pub fn check(events: &[Event]) -> Verdict {
     }
 
     verdict.count("views of a scrape", seen);
+    verdict.count("scrapes whose new series was refused", accounted.len());
     verdict.unknown_if(seen == 0);
     verdict
 }
@@ -49,7 +60,7 @@ mod tests {
             up_ahead_ms: Some(0),
         };
         change(&mut view);
-        check(&Script::default().event(0, Kind::Ok, Action::ScrapeView(view)).events)
+        check(&Script::default().event(0, Kind::Ok, Action::ScrapeView(view)).events, 0)
     }
 
     #[test]
@@ -65,5 +76,16 @@ mod tests {
         assert_eq!(verdict(|view| view.first = None).violated("torn"), 1);
         assert_eq!(verdict(|view| view.newest_series = None).violated("new series missing"), 1);
         assert_eq!(verdict(|view| view.up_ahead_ms = Some(-2000)).violated("up apart"), 1);
+    }
+
+    #[test]
+    fn each_refused_sample_accounts_for_the_new_series_of_one_scrape() {
+        let mut script = Script::default();
+        for scrape in [7, 7, 8] {
+            let view =
+                ScrapeView { first: Some(scrape), last: Some(scrape), newest_series: Some(6), ..ScrapeView::default() };
+            script.event(0, Kind::Ok, Action::ScrapeView(view));
+        }
+        assert_eq!([0, 1, 2].map(|refused| check(&script.events, refused).violated("new series missing")), [3, 1, 0]);
     }
 }

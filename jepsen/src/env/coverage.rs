@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 
 pub const SAMPLES_SEALED: &str = "samples sealed";
 pub const BYTES_COMPACTED: &str = "bytes compacted";
+/// It leaves out the samples that are refused because their metric or tenant grows fastest.
+pub const SAMPLES_REFUSED: &str = "samples refused for lack of memory";
 
 /// The counters that are tracked, and their names in the report.
-const COUNTERS: [(&str, &str); 15] = [
+const COUNTERS: [(&str, &str); 16] = [
     ("pharos_raft_entries_total", "entries proposed"),
     ("pharos_raft_replayed_entries_total", "entries replayed"),
     ("pharos_raft_checkpoints_total", "checkpoints"),
@@ -19,6 +21,7 @@ const COUNTERS: [(&str, &str); 15] = [
     ("prometheus_tsdb_head_out_of_order_samples_appended_total", "late samples taken"),
     (r#"pharos_object_store_operations_total{operation="delete",outcome="ok"}"#, "objects deleted"),
     (r#"pharos_object_store_operations_total{operation="delete",outcome="error"}"#, "deletions failed"),
+    (r#"pharos_memory_refused_samples_total{scope="all"}"#, SAMPLES_REFUSED),
     ("pharos_clock_corrections_total", "wrong clocks noticed"),
     ("pharos_storage_checkpoints_quarantined_total", "damaged checkpoints passed over"),
     ("pharos_log_quarantined_segments_total", "damaged log segments repaired"),

@@ -59,6 +59,8 @@ pub struct ProcessContext {
     pub connections: ConnectionUsage,
     pub phase: watch::Sender<Phase>,
     pub stop: CancellationToken,
+    /// Has the allocator return freed memory at once, or after its usual delay again. It may block while it returns memory.
+    pub return_freed_memory_at_once: fn(bool),
 }
 
 /// The contents of `--config.file`, of the rule files that it references, and of `--auth.operator-token-file`.
@@ -186,7 +188,7 @@ async fn start_app(
     emergency::start(&app, rule_store, scrape_setup)?;
     crate::inputs::start(&app)?;
     if app.node.host.has_own_process() {
-        MemoryWatch::start(&app)?;
+        MemoryWatch::start(&app, process.return_freed_memory_at_once)?;
     }
     app.reads.start_recording(&app.tasks);
     Box::pin(readiness::start(&app)).await;

@@ -34,6 +34,17 @@ def test_a_node_near_its_limit_sheds_queries_and_says_so(group, pharos):
     eventually("the status says so", lambda: b"sheds queries" in server.ask("GET", "/api/v1/status/cluster")[1], 10)
 
 
+def test_freed_memory_is_returned_before_it_fills_the_limit(group, pharos):
+    """The allocator kept it for ten seconds. Here it would keep it for good, so that the test does not depend on timing."""
+    server = group.pharos(pharos, "--memory.limit=96MB", ONE_PARTITION, environment={"_RJEM_MALLOC_CONF": "dirty_decay_ms:-1"}).ready()
+    # Each request needs larger blocks than those before it have freed.
+    for megabytes in range(2, 19, 2):
+        assert server.write(compressed(bytes(megabytes << 20)))[0] in (400, 503)
+
+    eventually("the memory has been returned", lambda: server.memory_mib() < 96 * 2 / 3, 20)
+    eventually("the metric says so", lambda: metric(server, "pharos_memory_returning_freed") == 1, 20)
+
+
 def test_the_allocator_has_its_options(pharos):
     """The allocator silently keeps its defaults if it does not find the symbol with its options."""
     done = subprocess.run([pharos, "--version"], env={"_RJEM_MALLOC_CONF": "stats_print:true,confirm_conf:true,abort_conf:true"}, capture_output=True, text=True, check=True)

@@ -1,14 +1,16 @@
 //! Checks the budget against the real memory of the process, and follows a limit that changes.
 //!
 //! The shares are estimates, and some memory is in none of them. Queries are the only large use that can wait, so they
-//! get only the memory that is really left.
+//! get only the memory that is really left. Near the limit, the allocator must not keep what has been freed either.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use pharos_model::metrics;
 use pharos_model::supervisor::Need;
+use pharos_replica::off_thread;
 use prometheus::IntGauge;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{MemoryShares, available, resident};
@@ -27,6 +29,11 @@ const CALM_MEASUREMENTS: u32 = 40;
 const USABLE_PERCENT: usize = 90;
 /// The node is shedding if queries have less than their share divided by this number, which loans never cause.
 const SHEDDING_DIVISOR: usize = 4;
+/// From this percentage of the limit on, the allocator returns freed memory at once. The rest is room for one large
+/// request, which can arrive between two measurements.
+const TIGHT_PERCENT: usize = 66;
+/// It does so until the process has stayed below that for this long.
+const TIGHT_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
 pub(crate) struct MemoryWatch {
@@ -34,6 +41,9 @@ pub(crate) struct MemoryWatch {
     resident: IntGauge,
     limit: IntGauge,
     shedding: IntGauge,
+    /// 1 while the allocator returns freed memory at once.
+    returning: IntGauge,
+    return_freed_memory_at_once: fn(bool),
 }
 
 /// One measurement, in bytes.
@@ -55,13 +65,17 @@ impl Usage {
         self.limit >= AMPLE_LIMIT_BYTES_MIN && self.resident < self.limit / 2
     }
 
+    fn is_tight(self) -> bool {
+        self.resident >= self.limit / 100 * TIGHT_PERCENT
+    }
+
     fn is_short(self, queries_share: usize) -> bool {
         self.room_for_queries() < queries_share.min(self.limit / SHEDDING_DIVISOR) / SHEDDING_DIVISOR
     }
 }
 
 impl MemoryWatch {
-    pub(crate) fn start(app: &Arc<App>) -> Result<(), prometheus::Error> {
+    pub(crate) fn start(app: &Arc<App>, return_freed_memory_at_once: fn(bool)) -> Result<(), prometheus::Error> {
         let gauge = |name, help| metrics::gauge(&app.registry, name, help);
         let watch = Self {
             app: Arc::downgrade(app),
@@ -77,6 +91,11 @@ impl MemoryWatch {
                 "pharos_memory_shedding_queries",
                 "1 while the node holds back queries because its real memory is near the limit.",
             )?,
+            returning: gauge(
+                "pharos_memory_returning_freed",
+                "1 while the node returns freed memory to the system at once, because it uses two thirds of its limit.",
+            )?,
+            return_freed_memory_at_once,
         };
 
         app.tasks.spawn("real memory", Need::Optional, watch, Self::run);
@@ -87,6 +106,7 @@ impl MemoryWatch {
         let mut limit = None;
         let mut children = Vec::new();
         let mut calm = CALM_MEASUREMENTS;
+        let mut tight_at = None;
         for round in 0_u64.. {
             let Some(app) = self.app.upgrade() else { return };
             if round % LIMIT_EVERY == 0 {
@@ -107,6 +127,11 @@ impl MemoryWatch {
             self.publish(&app, usage, calm < CALM_MEASUREMENTS);
             drop(app);
 
+            if usage.is_tight() {
+                tight_at = Some(Instant::now());
+            }
+            self.direct_allocator(tight_at.is_some_and(|at| at.elapsed() < TIGHT_FOR)).await;
+
             if round % LIMIT_EVERY == 0 && !children.is_empty() {
                 // The next tick may come at once.
                 tokio::time::sleep(INTERVAL).await;
@@ -115,6 +140,14 @@ impl MemoryWatch {
             } else {
                 pharos_tick::tick(INTERVAL).await;
             }
+        }
+    }
+
+    async fn direct_allocator(&self, at_once: bool) {
+        if at_once != (self.returning.get() > 0) {
+            let direct = self.return_freed_memory_at_once;
+            off_thread(move || direct(at_once)).await;
+            self.returning.set(at_once.into());
         }
     }
 

@@ -3,6 +3,7 @@
 mod abort;
 mod alerting_tenant;
 mod alertmanager;
+mod allocator;
 mod api;
 mod authorization;
 mod body;

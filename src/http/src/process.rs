@@ -100,6 +100,7 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
             connections: connections.usage(),
             phase,
             stop,
+            return_freed_memory_at_once: crate::allocator::return_freed_memory_at_once,
         };
 
         let app = tokio::select! {

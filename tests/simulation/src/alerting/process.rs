@@ -120,6 +120,7 @@ async fn serve(
         connections: ConnectionUsage { open: IntGauge::new("connections", "Always 0.")?, limit: CONNECTIONS_MAX },
         phase: watch::Sender::default(),
         stop: Default::default(),
+        return_freed_memory_at_once: |_| {},
     };
     let app = pharos_node::open(flags, clock, files, context).await?;
     progress.app.get_or_init(|| app.clone());

@@ -1,9 +1,11 @@
 """`can-stop` refuses while a node knows that it could not start again."""
 
+import json
+
 import pytest
 from mocks import STATIC_KEYS, ListedStore, Response, environment, mock_fixture, starts  # noqa: F401
 from nodes import start_with
-from samples import ONE_PARTITION, run, url
+from samples import ONE_PARTITION, output, run, url
 from servers import Server
 
 REVOKED = Response(403, "<Error><Code>InvalidAccessKeyId</Code></Error>")
@@ -48,6 +50,18 @@ def test_a_node_cannot_stop_while_a_file_that_it_needs_to_start_is_invalid(group
     assert refusals(pharos, node) == [True, True]
     file.write_text(valid)
     assert can_stop(pharos, node)
+
+
+def test_a_node_that_will_start_with_other_files_can_stop(group, pharos, monkeypatch):
+    """A Helm upgrade that turned on TLS waited five minutes for a pod, whose new configuration named a file that it lacked."""
+    node = group.pharos(pharos, ONE_PARTITION).ready()
+    job = {"job_name": "j", "tls_config": {"ca_file": f"{group.folder}/not-mounted.crt"}}
+    (node.folder / "config").write_text(json.dumps({"scrape_configs": [job]}))
+    assert refusals(pharos, node) == [True, True]
+
+    output(pharos, "cluster", "can-stop", f"--url={url(node)}", "--timeout=60s", "--skip-start-check")
+    monkeypatch.setenv("PHAROS_SKIP_START_CHECK", "1")
+    output(pharos, "cluster", "can-stop", f"--url={url(node)}", "--timeout=60s", "--lease=1m")
 
 
 @pytest.mark.parametrize("section", ["remote_write", "remote_read"])

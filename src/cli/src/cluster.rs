@@ -108,6 +108,12 @@ pub(crate) fn command() -> Command {
                         .value_parser(duration)
                         .help("Also take the permission to stop, for 1s to 1h. The node counts as down for the others until it has restarted and caught up, or until this time has passed."),
                 )
+                .arg(
+                    Arg::new("skip-start-check")
+                        .long("skip-start-check")
+                        .action(ArgAction::SetTrue)
+                        .help("Do not check whether the node could start again, because it will start with other files or credentials. PHAROS_SKIP_START_CHECK=1 does the same."),
+                )
                 .arg(timeout())
                 .after_help(
                     "Run it with --lease before you stop each node in a rolling restart. Without that flag it only \

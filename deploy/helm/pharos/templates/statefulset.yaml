@@ -161,6 +161,8 @@ spec:
             # Kubernetes 1.35 and later puts the zone on pods; where it is missing, replicas are spread over nodes alone.
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            # For the preStop hook. During an upgrade, a pod gets the new configuration but not the volumes that this needs.
+            - {name: PHAROS_SKIP_START_CHECK, value: "1"}
             {{- with .Values.objectStore.region }}
             - {name: AWS_REGION, value: {{ . | quote }}}
             {{- end }}

@@ -17,6 +17,8 @@ use super::progress::Wait;
 use super::wait_state::{WaitState, count};
 use super::{read, wait};
 
+/// The Helm chart sets this instead of the flag, which the image of an older release would reject.
+const SKIP_START_CHECK_VARIABLE: &str = "PHAROS_SKIP_START_CHECK";
 /// Helm stores the new revision before it runs a hook, and leaves it pending if the hook fails.
 const FREE_THE_RELEASE: &str = "If this has refused a `helm rollback`, first free the release with `helm rollback \
     --no-hooks RELEASE REVISION`, where REVISION is the one that `helm history RELEASE` lists as deployed";
@@ -44,32 +46,47 @@ pub(super) async fn can_stop(client: &Client, matches: &ArgMatches) -> anyhow::R
     let after = "stopping the node now would cost a quorum, or it could not start again".to_owned();
     let timeout = matches.get_one::<Duration>("timeout").copied();
     let waiting = Wait { client, output, timeout, revision: 0, after };
+
+    let skips_start_check =
+        matches.get_flag("skip-start-check") || std::env::var(SKIP_START_CHECK_VARIABLE).is_ok_and(|it| it == "1");
+    let request = StopRequest { client, node, skips_start_check };
     match matches.get_one::<Duration>("lease").filter(|_| has_leases) {
-        Some(&lease) => waiting.until(async || Ok(Some(take_lease(client, &node, lease).await?))).await,
-        None => waiting.until(async || Ok(Some(ask(client, &node).await?))).await,
+        Some(&lease) => waiting.until(async || Ok(Some(request.take_lease(lease).await?))).await,
+        None => waiting.until(async || Ok(Some(request.ask().await?))).await,
     }
 }
 
-async fn ask(client: &Client, node: &NodeName) -> anyhow::Result<WaitState> {
-    let data = client.get("status/cluster?check_start=true").await?["data"].take();
-    let start_obstacle = data["start_obstacle"].as_str().map(str::to_owned);
-    Ok(match start_obstacle.or(read(data)?.stop_obstacle(node)) {
-        Some(left) => WaitState::Waits { left, details: String::new() },
-        None => WaitState::Done(format!("node {} can stop", node.as_str())),
-    })
+struct StopRequest<'a> {
+    client: &'a Client,
+    node: NodeName,
+    skips_start_check: bool,
 }
 
-async fn take_lease(client: &Client, node: &NodeName, lease: Duration) -> Result<WaitState, ClientError> {
-    let duration = format_ms(i64::try_from(lease.as_millis()).unwrap_or(i64::MAX));
-    match client.post("cluster/stop_lease", &[("duration", duration.clone())]).await {
-        Ok(response) if response["data"]["leased"] == true => {
-            Ok(WaitState::Done(format!("node {} can stop within {duration}", node.as_str())))
+impl StopRequest<'_> {
+    async fn ask(&self) -> anyhow::Result<WaitState> {
+        let Self { client, node, skips_start_check } = self;
+        let data = client.get(&format!("status/cluster?check_start={}", !skips_start_check)).await?["data"].take();
+        let start_obstacle = data["start_obstacle"].as_str().map(str::to_owned);
+        Ok(match start_obstacle.or(read(data)?.stop_obstacle(node)) {
+            Some(left) => WaitState::Waits { left, details: String::new() },
+            None => WaitState::Done(format!("node {} can stop", node.as_str())),
+        })
+    }
+
+    async fn take_lease(&self, lease: Duration) -> Result<WaitState, ClientError> {
+        let Self { client, node, skips_start_check } = self;
+        let duration = format_ms(i64::try_from(lease.as_millis()).unwrap_or(i64::MAX));
+        let parameters = [("duration", duration.clone()), ("skip_start_check", skips_start_check.to_string())];
+        match client.post("cluster/stop_lease", &parameters).await {
+            Ok(response) if response["data"]["leased"] == true => {
+                Ok(WaitState::Done(format!("node {} can stop within {duration}", node.as_str())))
+            }
+            Ok(_) => Ok(WaitState::Done(format!("node {} can stop", node.as_str()))),
+            Err(ClientError::Refused { status: StatusCode::CONFLICT, text, .. }) => {
+                Ok(WaitState::Waits { left: text, details: String::new() })
+            }
+            Err(error) => Err(error),
         }
-        Ok(_) => Ok(WaitState::Done(format!("node {} can stop", node.as_str()))),
-        Err(ClientError::Refused { status: StatusCode::CONFLICT, text, .. }) => {
-            Ok(WaitState::Waits { left: text, details: String::new() })
-        }
-        Err(error) => Err(error),
     }
 }
 

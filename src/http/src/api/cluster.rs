@@ -60,7 +60,9 @@ pub(crate) async fn stop_lease(State(app): State<Arc<App>>, params: Params) -> R
     let duration = params.duration_ms("duration")?.map(|ms| Duration::from_millis(ms.max(0).unsigned_abs()));
     let duration = duration.filter(|duration| (Duration::from_secs(1)..=STOP_LEASE_MAX).contains(duration));
     let duration = duration.ok_or_else(|| ApiError::bad_data("the duration of a lease must be between 1s and 1h"))?;
-    if let Some(obstacle) = start_obstacle(&app).await {
+    if !params.flag("skip_start_check")?
+        && let Some(obstacle) = start_obstacle(&app).await
+    {
         return Err(ApiError::new(ErrorType::Conflict, obstacle));
     }
     let leased = app.node.request_stop(duration).await.map_err(|reason| ApiError::new(ErrorType::Conflict, reason))?;

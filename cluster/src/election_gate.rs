@@ -1,7 +1,7 @@
 //! Decides whether a group may start an election on this node. This is a pure decision; [`crate::group_monitor`]
 //! carries it out.
 //!
-//! Openraft has no pre-vote. A partitioned node would campaign repeatedly, and its high term would depose the leader
+//! Earlier releases do not know pre-votes. A partitioned node would campaign repeatedly, and its high term would depose the leader
 //! once it reconnects. A group therefore starts an election only while this node is in contact with a quorum of its
 //! voters. After contact is restored, it waits so that the current leader can reach it first.
 
@@ -58,7 +58,7 @@ pub(crate) fn election_delay(link: LinkDelay) -> Duration {
 /// What a replica knows about its leader and itself.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FollowerView {
-    /// Time since an append arrived. Openraft's own timer also counts the time for which it waits for the disk.
+    /// Time since an append arrived. The election timer also counts the time for which it waits for the disk.
     pub leader_silence: Option<Duration>,
     /// Time since any data arrived from the leader's node.
     pub node_silence: Option<Duration>,

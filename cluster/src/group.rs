@@ -25,15 +25,16 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::Raft;
+use openraft::errors::Fatal;
+use openraft::raft::{VoteRequest, VoteResponse};
 use parking_lot::Mutex;
 use pharos_model::{Clock, NodeId, Opaque};
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, LogId, META_GROUP};
 use pharos_wal::{GroupLog, Log};
-use pharos_watch::Latest;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::disk_speed::SharedDiskHealth;
 use crate::generation::Generation;
@@ -41,8 +42,8 @@ use crate::links::SharedLinks;
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{
-    AppliedState, AwaitedNodes, CommitNotices, IncomingSnapshot, LeaderSwitches, RaftTimes, SendWindows,
-    SnapshotReceivers, StateMachineDriver, TickGrid, TypeConfig, send_notice,
+    AppliedState, AwaitedNodes, CommitNotices, IncomingSnapshot, LeaderSwitches, LogId as RaftLogId, Peek, Raft,
+    RaftTimes, SendWindows, SnapshotReceivers, StateMachineDriver, TypeConfig, Vote, handle_vote, send_notice,
 };
 use crate::rollback_guard::RollbackGuard;
 use crate::state_machine::{CheckpointError, StateMachine};
@@ -57,8 +58,6 @@ pub use report::{GroupReport, LeaderCost};
 pub(crate) use restart::StoppedReplica;
 pub use status::GroupStatus;
 pub(crate) use status::StatusWatch;
-
-type RaftLogId = openraft::LogId<NodeId>;
 
 /// A callback that returns a group's placement, preferred leader first. It is the fallback when the local replica does
 /// not know the leader.
@@ -97,7 +96,6 @@ pub(crate) struct GroupContext {
     pub node_id: NodeId,
     pub peers: Arc<dyn Peers>,
     pub times: RaftTimes,
-    pub ticks: TickGrid,
     /// Limits the number of Raft snapshots that are sent concurrently.
     pub snapshots: Arc<Semaphore>,
     /// Limits the appends that are in flight to each node.
@@ -119,14 +117,12 @@ pub struct Group {
     id: GroupId,
     node_id: NodeId,
     peers: Arc<dyn Peers>,
-    raft: Opaque<Raft<TypeConfig>>,
+    raft: Opaque<Raft>,
     machine: Arc<StateMachineDriver>,
     log: GroupLog,
     proposer: Proposer,
     worker: Mutex<Option<JoinHandle<()>>>,
-    /// If this node is the only member and was the leader before the restart: the end of the Raft log when the group was
-    /// opened, with the term of that leadership.
-    resumed_at: Option<LogId>,
+    status_changes: watch::Receiver<()>,
     /// `None` once the replica has caught up after it was opened, or if it was the only member then.
     rollback_guard: Mutex<Option<RollbackGuard>>,
     placement: Replicas,
@@ -136,13 +132,19 @@ pub struct Group {
     installing: AtomicUsize,
     /// The members that are receiving a Raft snapshot from this node.
     pub(crate) copies: SnapshotReceivers,
+    /// The index up to which the Raft core has been told to purge its log.
+    purging: watch::Sender<Option<u64>>,
     clock: Arc<dyn Clock>,
     leader_contact: Mutex<Option<LeaderContact>>,
-    /// For this long after a heartbeat, a follower votes for no other leader.
-    lease: Duration,
-    /// The random time for which this replica waits after the lease before it starts an election.
+    times: RaftTimes,
+    /// The random time for which this replica waits for a shared heartbeat after the lease.
     election_timeout: Duration,
-    ticking: watch::Sender<bool>,
+    allows_elections: watch::Sender<bool>,
+    _election_timer: AbortOnDropHandle<()>,
+    /// Whether shared heartbeats replace those of the Raft core.
+    is_resting: AtomicBool,
+    /// Whether this replica sends no heartbeats at all, because its WAL cannot be written.
+    is_silent: AtomicBool,
     /// Whether the Raft core has yet to respond to a probe.
     is_probing: Arc<AtomicBool>,
     leader_cost: Mutex<Option<LeaderCost>>,
@@ -194,7 +196,7 @@ impl Group {
     }
 
     /// Returns the openraft handle, for serving requests from other members.
-    pub(crate) fn raft(&self) -> &Raft<TypeConfig> {
+    pub(crate) fn raft(&self) -> &Raft {
         &self.raft
     }
 
@@ -217,8 +219,7 @@ impl Group {
 
     /// Enables or disables the leader's heartbeats.
     pub(crate) fn set_heartbeats(&self, enabled: bool) {
-        self.raft.runtime_config().heartbeat(enabled);
-        self.switches.without_heartbeats.store(!enabled, Ordering::Relaxed);
+        self.is_silent.store(!enabled, Ordering::Relaxed);
     }
 
     /// Makes this replica give up its leadership without the help of its disk: it falls silent, so that the others hold
@@ -246,7 +247,15 @@ impl Group {
 
     /// Enables or disables automatic elections. They stay disabled while the replica may not campaign.
     pub(crate) fn set_elections(&self, elects: bool) {
-        self.raft.runtime_config().elect(elects && self.may_campaign());
+        let allows = elects && self.may_campaign();
+        self.allows_elections.send_if_modified(|allowed| std::mem::replace(allowed, allows) != allows);
+    }
+
+    pub(crate) async fn vote(
+        &self,
+        request: VoteRequest<TypeConfig>,
+    ) -> Result<VoteResponse<TypeConfig>, Fatal<TypeConfig>> {
+        handle_vote(&self.raft, request, self.times).await
     }
 
     /// Returns whether this replica was dropped and recreated, and has not yet caught up to a configuration newer than
@@ -268,7 +277,7 @@ impl Group {
     }
 
     /// Records that an append has arrived, unless its sender has been deposed.
-    pub(crate) fn record_leader_contact(&self, vote: &openraft::Vote<NodeId>, committed: Option<RaftLogId>) {
+    pub(crate) fn record_leader_contact(&self, vote: &Vote, committed: Option<RaftLogId>) {
         if !self.has_newer_vote(vote.leader_id.node_id, vote.leader_id.term) {
             let committed = committed.map(|id| id.index);
             *self.leader_contact.lock() =
@@ -322,25 +331,22 @@ impl Drop for Installing<'_> {
 }
 
 /// Returns the log index of the Raft configuration in effect; see [`Group::config`].
-fn config(raft: &Raft<TypeConfig>) -> u64 {
+fn config(raft: &Raft) -> u64 {
     raft.server_metrics().peek(|metrics| metrics.membership_config.log_id().map_or(0, |id| id.index))
 }
 
 /// Returns whether a recreated replica may not vote yet; see [`Group::is_vote_suspended`].
-fn is_vote_suspended(log: &GroupLog, raft: &Raft<TypeConfig>) -> bool {
+fn is_vote_suspended(log: &GroupLog, raft: &Raft) -> bool {
     log.hard_state().dropped.is_some_and(|dropped| config(raft) <= dropped)
 }
 
 /// Returns whether a leader at `applied` has applied everything that was acknowledged before its leadership. The
-/// leader's first own entry follows all of that, unless it `resumed` its term after a restart with a log that may
-/// extend beyond what it knows to be committed.
+/// leader's first own entry follows all of that.
 ///
 /// A term alone does not identify a leader. Openraft lets a node with a higher id become leader in the same term, and
 /// the entries of its predecessor do not count as its own.
-fn has_applied_own_entry(applied: Option<LogId>, leader: LeaderTerm, resumed: Option<LogId>) -> bool {
-    let Some(applied) = applied else { return false };
-    let floor = resumed.filter(|resumed| resumed.term == leader.term).map(|resumed| resumed.index);
-    (applied.term, applied.node) >= (leader.term, leader.node) && Some(applied.index) >= floor
+fn has_applied_own_entry(applied: Option<LogId>, leader: LeaderTerm) -> bool {
+    applied.is_some_and(|applied| (applied.term, applied.node) >= (leader.term, leader.node))
 }
 
 /// Identifies a leadership by its term and node.
@@ -358,15 +364,9 @@ mod tests {
     fn an_entry_of_another_leader_in_the_same_term_does_not_count_as_own() {
         let id = |term, node, index| Some(LogId { term, node, index });
         let leader = LeaderTerm { term: 2, node: NodeId(7) };
-        assert!(!has_applied_own_entry(None, leader, None));
-        assert!(!has_applied_own_entry(id(1, NodeId(7), 9), leader, None));
-        assert!(!has_applied_own_entry(id(2, NodeId(6), 9), leader, None), "node 6 led in term 2 before");
-        assert!(has_applied_own_entry(id(2, NodeId(7), 10), leader, None));
-        assert!(
-            !has_applied_own_entry(id(2, NodeId(7), 10), leader, id(2, NodeId(7), 11)),
-            "it was answered to before the restart"
-        );
-        assert!(has_applied_own_entry(id(2, NodeId(7), 11), leader, id(2, NodeId(7), 11)));
-        assert!(has_applied_own_entry(id(2, NodeId(7), 10), leader, id(1, NodeId(7), 11)), "that was another term");
+        assert!(!has_applied_own_entry(None, leader));
+        assert!(!has_applied_own_entry(id(1, NodeId(7), 9), leader));
+        assert!(!has_applied_own_entry(id(2, NodeId(6), 9), leader), "node 6 led in term 2 before");
+        assert!(has_applied_own_entry(id(2, NodeId(7), 10), leader));
     }
 }

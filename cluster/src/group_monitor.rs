@@ -1,6 +1,6 @@
 //! Monitors all groups of a node. It publishes their statuses, allows elections while a quorum is in contact, and gives
 //! up leaderships while the WAL cannot be written or its disk is much slower than those of the other voters. It also
-//! tells each group which nodes [`crate::links`] excludes from leading it.
+//! tells each group which nodes [`crate::links`] excludes from leading it, and when to send its own heartbeats.
 //!
 //! Each node runs one monitor task. The decision about elections is in [`crate::election_gate`].
 
@@ -34,7 +34,7 @@ pub(crate) struct GroupMonitor {
     pub groups: Arc<Groups>,
     pub peers: Arc<dyn Peers>,
     pub times: ElectionGateTimes,
-    /// Interval at which the monitor decides whether each group may start an election.
+    /// Interval of the groups' own heartbeats, and of the decision whether each may start an election.
     pub tick: Duration,
     pub clock: Arc<dyn Clock>,
     /// Reports whether the WAL can be written.
@@ -59,7 +59,10 @@ impl GroupMonitor {
 
         loop {
             tokio::select! {
-                _ = tick.tick() => self.update_elections(&mut gates),
+                _ = tick.tick() => {
+                    self.update_elections(&mut gates);
+                    self.send_own_heartbeats();
+                }
                 () = &mut heartbeats => return,
                 Some(changed) = watched.next(), if !watched.is_empty() => {
                     if let Some((group, changes)) = changed {
@@ -111,6 +114,7 @@ impl GroupMonitor {
         for group in groups {
             let status = group.status();
             group.advance_rollback_guard();
+            group.step_down_if_removed(&status);
             group.sample_backlogs(&status, now);
             group.set_excluded(self.links.lock().excluded(&status.voters));
             let yields = has_quorum(&status.voters, |voter| disk.faster_nodes.contains(&voter) && self.is_alive(voter));
@@ -119,7 +123,7 @@ impl GroupMonitor {
             }
 
             if status.is_sole_voter(self.own) || !status.is_voter(self.own) {
-                set_elections(&group, &status, status.is_voter(self.own));
+                group.set_elections(!status.is_leader && status.is_voter(self.own));
                 continue;
             }
 
@@ -150,7 +154,7 @@ impl GroupMonitor {
             let waits = follower.should_wait(self.times)
                 || group.awaits_shared_heartbeat()
                 || status.leader.is_none() && self.is_election_under_way(&group);
-            set_elections(&group, &status, elects && writes && !yields && !waits);
+            group.set_elections(!status.is_leader && elects && writes && !yields && !waits);
             group.set_heartbeats(writes);
 
             shut += i64::from(!elects);
@@ -159,6 +163,17 @@ impl GroupMonitor {
 
         self.metrics.elections_blocked.set(shut);
         self.metrics.election_timeout_extension.set(longest_extension.as_secs_f64());
+    }
+
+    /// The heartbeats of all groups leave together, so that they share wake-ups and packets.
+    fn send_own_heartbeats(&self) {
+        for group in self.groups.all() {
+            if group.status().is_leader {
+                group.send_own_heartbeats();
+            } else {
+                group.set_resting(false);
+            }
+        }
     }
 
     /// Returns whether the group's replica awaits a message of an election that is likely to arrive.
@@ -171,15 +186,6 @@ impl GroupMonitor {
 
     fn is_alive(&self, node: NodeId) -> bool {
         self.peers.is_reachable(node, self.times.silence_max)
-    }
-}
-
-/// A follower needs its ticks only to start an election. [`SharedHeartbeats`] decides on those of a leader.
-fn set_elections(group: &Group, status: &GroupStatus, elects: bool) {
-    group.set_elections(elects);
-    if !status.is_leader {
-        // The core of a replica that yields may still be a leader.
-        group.set_ticking(elects || group.is_yielding());
     }
 }
 

@@ -56,14 +56,14 @@ impl SharedHeartbeats {
                 }
                 sharing.push(group);
             } else {
-                group.set_ticking(true);
+                group.set_resting(false);
             }
         }
 
         let calls = by_node.iter().map(|(node, heartbeats)| self.send(*node, heartbeats));
         let refused: BTreeSet<GroupId> = join_all(calls).await.into_iter().flatten().collect();
         for group in &sharing {
-            group.set_ticking(refused.contains(&group.id()));
+            group.set_resting(!refused.contains(&group.id()));
         }
         self.resting_groups.set((sharing.len() - refused.len()) as i64);
     }

@@ -1,6 +1,6 @@
 //! Batches a group's commands into few Raft entries.
 //!
-//! Openraft flushes the log once per entry and accepts any number of entries without backpressure. The proposer
+//! Each entry costs a sync of the WAL, and openraft does not bound the bytes that wait for one. The proposer
 //! therefore keeps at most [`ProposerOptions::in_flight_max`] entries in flight, and commands that arrive in the
 //! meantime join the next entry.
 //!
@@ -19,8 +19,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use openraft::Raft;
-use openraft::error::ClientWriteError;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::ClientWriteError;
+use openraft::impls::ProgressResponder;
+use openraft::metrics::RaftDataMetrics;
 use pharos_model::{Clock, NodeId, Opaque};
 use pharos_wal::payload::commands_record_len;
 use pharos_wal::{LogSpace, SpaceError};
@@ -29,12 +31,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::metrics::RaftMetrics;
 use crate::quorum::NoQuorum;
-use crate::raft::{Commands, Responses, StateMachineDriver, TypeConfig};
+use crate::raft::{Commands, Peek, Raft, Responses, StateMachineDriver, TypeConfig};
 use queue::{Next, PendingCommand, Queue};
-
-/// How long to keep waiting for an entry's result after a snapshot was installed. After that, the outcome is reported
-/// as unknown.
-const INSTALLED_GRACE: Duration = Duration::from_millis(500);
 
 /// Limits of one group's proposer.
 #[derive(Clone, Copy, Debug)]
@@ -141,8 +139,23 @@ impl From<SpaceError> for ProposeError {
 
 /// The Raft group that a proposer writes to.
 pub(crate) struct RaftHandle {
-    pub raft: Opaque<Raft<TypeConfig>>,
+    pub raft: Opaque<Raft>,
     pub machine: Arc<StateMachineDriver>,
+}
+
+impl RaftHandle {
+    /// Returns whether this node leads, but no quorum has responded to it yet. Openraft refuses entries until then.
+    fn awaits_quorum(metrics: &RaftDataMetrics<TypeConfig>) -> bool {
+        metrics.replication.is_some() && metrics.last_quorum_acked.is_none()
+    }
+
+    /// Returns whether an entry that is proposed now is gone for good if a later leader overwrites it here. Among more
+    /// than three members, another one may still have it and be elected.
+    fn is_overwriting_final(&self) -> bool {
+        self.raft.server_metrics().peek(|metrics| {
+            [&metrics.membership_config, &metrics.committed_membership_config].iter().all(|it| it.nodes().count() <= 3)
+        })
+    }
 }
 
 /// Accepts commands for one group. Clones share the queue.
@@ -254,10 +267,13 @@ struct Worker {
 impl Worker {
     async fn run(self) {
         let queue = &self.proposer.queue;
+        let mut metrics = self.core.raft.data_metrics();
+        let mut is_running = true;
         let mut in_flight = FuturesUnordered::new();
         loop {
+            let awaits_quorum = is_running && metrics.peek(RaftHandle::awaits_quorum);
             let mut wait = None;
-            while in_flight.len() < self.proposer.options.in_flight_max {
+            while !awaits_quorum && in_flight.len() < self.proposer.options.in_flight_max {
                 match queue.next() {
                     Next::Propose(batch) => in_flight.push(self.submit(batch)),
                     Next::Wait(left) => {
@@ -275,6 +291,7 @@ impl Worker {
                 Some(()) = in_flight.next(), if !in_flight.is_empty() => {}
                 () = queue.pushed(), if in_flight.len() < self.proposer.options.in_flight_max => {}
                 () = sleep(wait.unwrap_or_default()), if wait.is_some() => {}
+                changed = metrics.changed(), if awaits_quorum => is_running = changed.is_ok(),
             }
         }
     }
@@ -306,33 +323,27 @@ impl Worker {
 
     async fn write(&self, commands: Vec<Bytes>) -> Result<Responses, ProposeError> {
         let bytes = commands_record_len(commands.iter().map(Bytes::len));
-        let installs = self.core.machine.install_count();
         let _reservation = self.proposer.space.reserve(bytes as u64).await?;
-        let sent = self.core.raft.client_write_ff(Commands(commands)).await;
+        let imports = self.core.machine.imports_begun();
+        let is_overwriting_final = self.core.is_overwriting_final();
+
+        let (responder, outcome) = ProgressResponder::complete_only();
+        let sent = self.core.raft.client_write_ff(Commands(commands), Some(responder)).await;
         self.proposer.metrics.entries.inc();
-        let outcome = sent.map_err(|fatal| ProposeError::Stopped { reason: fatal.to_string() })?;
+        sent.map_err(|fatal| ProposeError::Stopped { reason: fatal.to_string() })?;
 
-        // Openraft responds when an entry is applied or truncated. An entry that a snapshot covers is neither, and
-        // would wait forever.
-        let covered = async {
-            self.core.machine.installed(installs).await;
-            sleep(INSTALLED_GRACE).await;
-        };
-        let outcome = tokio::select! {
-            biased;
-            outcome = outcome => outcome,
-            () = covered => return Err(unknown("a snapshot replaced the log meanwhile")),
-        };
-
-        match outcome {
-            Ok(Ok(written)) => Ok(written.data),
-            // A snapshot that replaced the Raft log may contain an entry that openraft reports as discarded.
-            Ok(Err(ClientWriteError::ForwardToLeader(_))) if self.core.machine.install_count() != installs => {
+        match outcome.await.map_err(|_| unknown("Raft stopped on this replica"))? {
+            Ok(written) => Ok(written.data),
+            Err(ClientWriteError::LogEntryDiscarded(_)) if self.core.machine.imports_begun() != imports => {
                 Err(unknown("a snapshot replaced the log meanwhile"))
             }
-            Ok(Err(ClientWriteError::ForwardToLeader(to))) => Err(ProposeError::NotLeader { leader: to.leader_id }),
-            Ok(Err(ClientWriteError::ChangeMembershipError(error))) => Err(unknown(&error.to_string())),
-            Err(_) => Err(unknown("Raft stopped on this replica")),
+            Err(ClientWriteError::LogEntryDiscarded(_)) if !is_overwriting_final => {
+                Err(unknown("a later leader has overwritten it on this node"))
+            }
+            Err(ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to)) => {
+                Err(ProposeError::NotLeader { leader: to.leader_id })
+            }
+            Err(error) => Err(unknown(&error.to_string())),
         }
     }
 }

@@ -1,9 +1,6 @@
-//! The integration with openraft 0.9: implementations of all the traits that it requires, on top of this crate's types.
+//! The integration with openraft: implementations of all the traits that it requires, on top of this crate's types.
 //!
-//! Only this module and [`crate::group`] use openraft directly. Upgrading to its next major version, which merges
-//! appends and transfers leadership by itself, therefore replaces only this module.
-
-#![expect(clippy::result_large_err, reason = "the library's storage errors are what its traits return")]
+//! `docs/adr/0078-timers-of-raft.md` says which of its mechanisms are turned off, and why.
 
 mod adapter;
 mod append;
@@ -12,8 +9,9 @@ mod awaited;
 mod codec;
 mod commit_notice;
 mod config;
+mod elections;
+mod handle;
 mod network;
-mod runtime;
 mod send_window;
 mod snapshot;
 mod snapshot_retention;
@@ -26,9 +24,8 @@ mod wire;
 mod tests;
 
 use openraft::BasicNode;
+use openraft::type_config::alias;
 use pharos_model::NodeId;
-
-use snapshot::SnapshotData;
 
 pub(crate) use adapter::{RaftStateMachineAdapter, received_snapshot};
 pub(crate) use append::{LeaderSwitches, send_notice};
@@ -38,15 +35,17 @@ pub(crate) use codec::{AppliedState, from_log_id, to_log_id};
 pub(crate) use commit_notice::CommitNotices;
 pub use config::RaftTimes;
 pub(crate) use config::{Commands, Responses, library_config};
+pub(crate) use elections::{ElectionTimer, LongestLog, handle_vote};
+pub(crate) use handle::{Peek, send_or_drop};
 pub(crate) use network::GroupNetworkFactory;
-pub(crate) use runtime::{Runtime, TickGrid};
 pub(crate) use send_window::SendWindows;
 pub(crate) use snapshot_retention::SnapshotReceivers;
 pub(crate) use state_machine::{Checkpoints, StateMachineDriver};
-pub(crate) use store::{LogStore, from_entry, reset_vote, resign};
+pub(crate) use store::{LogStore, durable, from_entry};
 pub(crate) use wire::{
-    ReplicaState, SnapshotHeader, decode_append, decode_replica_state, decode_vote, encode_append_response,
-    encode_replica_state, encode_snapshot_response, encode_state_request, encode_vote_response, is_state_request,
+    AppendResponse, ReplicaState, SnapshotHeader, decode_append, decode_replica_state, decode_vote,
+    encode_append_response, encode_replica_state, encode_snapshot_response, encode_state_request, encode_vote_response,
+    is_state_request,
 };
 
 openraft::declare_raft_types!(
@@ -56,8 +55,13 @@ openraft::declare_raft_types!(
         R = Responses,
         NodeId = NodeId,
         Node = BasicNode,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = SnapshotData,
-        Responder = openraft::impls::OneshotResponder<TypeConfig>,
-        AsyncRuntime = Runtime,
+        AsyncRuntime = openraft_rt_tokio::TokioRuntime,
 );
+
+pub(crate) type Raft = openraft::Raft<TypeConfig, RaftStateMachineAdapter>;
+pub(crate) type LeaderId = alias::LeaderIdOf<TypeConfig>;
+pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
+pub(crate) type Vote = alias::VoteOf<TypeConfig>;
+type RaftEntry = alias::EntryOf<TypeConfig>;
+type Membership = alias::MembershipOf<TypeConfig>;
+type StoredMembership = alias::StoredMembershipOf<TypeConfig>;

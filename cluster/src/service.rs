@@ -7,8 +7,6 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
-use openraft::Vote;
-use openraft::raft::AppendEntriesResponse;
 use pharos_model::NodeId;
 use pharos_model::binary::Malformed;
 use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
@@ -24,9 +22,9 @@ use crate::method;
 use crate::metrics::RaftMetrics;
 use crate::proposer::ProposeError;
 use crate::raft::{
-    IncomingSnapshot, ReplicaState, SnapshotHeader, decode_append, decode_vote, encode_append_response,
-    encode_replica_state, encode_snapshot_response, encode_vote_response, is_state_request, received_snapshot,
-    to_log_id,
+    AppendResponse, IncomingSnapshot, ReplicaState, SnapshotHeader, Vote, decode_append, decode_vote,
+    encode_append_response, encode_replica_state, encode_snapshot_response, encode_vote_response, is_state_request,
+    received_snapshot, to_log_id,
 };
 use crate::read_index::ReadIndexer;
 use crate::state_machine::CheckpointError;
@@ -123,12 +121,12 @@ impl Serving {
         let group = self.group(group)?;
         check_not_excluded(&group, from, request.vote.leader_id.term)?;
         if let Some(newer) = group.newer_vote_of_peer(from, request.vote.leader_id.term) {
-            return Ok(encode_append_response(&AppendEntriesResponse::HigherVote(Vote::new(newer.term, newer.node))));
+            return Ok(encode_append_response(&AppendResponse::HigherVote(Vote::new(newer.term, newer.node))));
         }
         check_may_follow(&group, from, request.vote.leader_id.term)?;
         group.record_leader_contact(&request.vote, request.leader_commit);
         let response = group.raft().append_entries(request).await;
-        response.map(|response| encode_append_response(&response)).map_err(|error| rejected(error.to_string()))
+        response.map(|response| encode_append_response(&response.into())).map_err(|error| rejected(error.to_string()))
     }
 
     fn heartbeats(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
@@ -162,7 +160,7 @@ impl Serving {
         if !group.may_elect(request.last_log_id.as_ref().map(to_log_id)) {
             return Err(rejected(format!("another replica of {} may have entries that node {from} lacks", group.id())));
         }
-        let response = group.raft().vote(request).await.map_err(|error| rejected(error.to_string()))?;
+        let response = group.vote(request).await.map_err(|error| rejected(error.to_string()))?;
         if response.vote_granted {
             group.awaited.insert(from, term);
         }
@@ -223,6 +221,11 @@ impl Serving {
         check_sender(from, header.vote.leader_id.node_id)?;
         let group = self.group(header.group)?;
         check_may_follow(&group, from, header.vote.leader_id.term)?;
+        // The sender was deposed before it exported its state. Openraft would take that for corruption, and panic.
+        if header.state.applied.is_some_and(|applied| applied.leader_id > header.vote.leader_id) {
+            return Err(rejected("the Raft snapshot has entries of a later leader than its sender"));
+        }
+
         let _permit = self.receiving.acquire().await.map_err(|error| rejected(error.to_string()))?;
         let vote = header.vote;
         let arrival = receive(&group, header, pieces).await?;

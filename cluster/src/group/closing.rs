@@ -4,14 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use openraft::Raft;
-use pharos_wal::{GroupLog, Log, LogError};
-use pharos_watch::Latest;
-use tokio::sync::oneshot;
+use pharos_wal::{GroupLog, Log};
 use tracing::{error, info, warn};
 
 use super::{Group, GroupError};
-use crate::raft::TypeConfig;
+use crate::raft::{Peek, Raft, durable};
 
 impl Group {
     /// Waits until the Raft core has stopped, because of a failure or a shutdown, and returns the reason.
@@ -62,9 +59,7 @@ impl Group {
 /// Deletes the Raft log of a closed group. Only the vote and `config`, the configuration index at the drop, are
 /// retained.
 pub(crate) async fn drop_log(log: &GroupLog, config: u64) -> Result<(), GroupError> {
-    let (done, dropped) = oneshot::channel();
-    log.drop_group(config, Box::new(|outcome| drop(done.send(outcome))));
-    let dropped = dropped.await.unwrap_or(Err(LogError::Stopped));
+    let dropped = durable(|done| log.drop_group(config, done)).await;
     dropped.map_err(|source| GroupError::Drop { group: log.id(), source })
 }
 
@@ -99,8 +94,8 @@ pub(super) async fn stop_log(log: &Arc<Log>) {
     }
 }
 
-pub(super) async fn stop_core(raft: &Raft<TypeConfig>) {
-    if let Err(error) = raft.shutdown().await {
+pub(super) async fn stop_core(raft: &Raft) {
+    if let Err(error) = raft.try_shutdown().await {
         error!(%error, "Raft of a replica did not stop cleanly");
     }
 }

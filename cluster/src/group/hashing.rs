@@ -17,7 +17,7 @@ impl Group {
     pub(crate) async fn start_hash(&self) -> bool {
         // A leadership transfer relies on the Raft log not growing.
         let is_changing = self.changing.try_lock().is_err();
-        !is_changing && self.raft.client_write_ff(Commands(Vec::new())).await.is_ok()
+        !is_changing && self.raft.client_write_ff(Commands(Vec::new()), None).await.is_ok()
     }
 
     /// Returns a Raft snapshot of this replica, and the index of the last entry in it. Blocks.

@@ -1,13 +1,12 @@
 //! A group's side of [shared heartbeats](crate::heartbeats).
 //!
-//! They bypass the Raft core of a follower, so this module keeps the two timers that they would have reset there: the
+//! They bypass the Raft core of a follower, so this module extends the two timers that an append would have reset: the
 //! leader's lease and the election timeout.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use openraft::Vote;
 use openraft::raft::AppendEntriesRequest;
 use pharos_model::NodeId;
 use pharos_wal::entry::LogId;
@@ -15,17 +14,23 @@ use pharos_watch::Latest;
 
 use super::{Group, GroupStatus, LeaderContact};
 use crate::group_messages::Heartbeat;
-use crate::raft::from_log_id;
+use crate::raft::{Vote, from_log_id, send_or_drop};
 
 impl Group {
-    /// Starts or stops the ticks at which the Raft core sends its own heartbeats and begins elections.
-    pub(crate) fn set_ticking(&self, ticks: bool) {
-        self.ticking.send_if_modified(|ticking| std::mem::replace(ticking, ticks) != ticks);
+    pub(crate) fn set_resting(&self, rests: bool) {
+        self.is_resting.store(rests, Ordering::Relaxed);
+    }
+
+    /// Makes the Raft core of a leader send its own heartbeats, unless the group rests or must fall silent.
+    pub(crate) fn send_own_heartbeats(&self) {
+        if !self.is_resting.load(Ordering::Relaxed) && !self.is_silent.load(Ordering::Relaxed) {
+            send_or_drop(self.raft.trigger().heartbeat());
+        }
     }
 
     /// Returns this leader's heartbeat, unless it must fall silent or a member needs more than a heartbeat.
     pub(crate) fn next_shared_heartbeat(&self, status: &GroupStatus) -> Option<Heartbeat> {
-        let is_healthy = self.probe_core() && !self.switches.without_heartbeats.load(Ordering::Relaxed);
+        let is_healthy = self.probe_core() && !self.is_silent.load(Ordering::Relaxed);
         let applied = self.applied().latest().filter(|it| it.term == status.term && it.node == self.node_id)?;
         let is_stable = status.voters.len() == 1 && status.is_voter(self.node_id);
         let is_replicated = status.members().all(|node| node == self.node_id || self.matched(node) >= Some(applied));
@@ -39,7 +44,7 @@ impl Group {
             return false;
         }
         let is_probing = Arc::clone(&self.is_probing);
-        self.raft.external_request(move |_| is_probing.store(false, Ordering::Relaxed));
+        send_or_drop(self.raft.external_request(move |_| is_probing.store(false, Ordering::Relaxed)));
         true
     }
 
@@ -66,17 +71,17 @@ impl Group {
         let id = Some(from_log_id(committed));
         let vote = Vote::new_committed(committed.term, committed.node);
         let append = AppendEntriesRequest { vote, prev_log_id: id, entries: Vec::new(), leader_commit: id };
-        drop(tokio::time::timeout(self.lease, self.raft.append_entries(append)).await);
+        drop(tokio::time::timeout(self.times.election_max, self.raft.append_entries(append)).await);
     }
 
     /// Returns whether a shared heartbeat is so recent that this replica may not vote for another leader.
     pub(crate) fn is_within_shared_lease(&self) -> bool {
-        self.has_shared_heartbeat_within(self.lease)
+        self.has_shared_heartbeat_within(self.times.election_max)
     }
 
     /// Returns whether a shared heartbeat is so recent that this replica may not start an election.
     pub(crate) fn awaits_shared_heartbeat(&self) -> bool {
-        self.has_shared_heartbeat_within(self.lease + self.election_timeout)
+        self.has_shared_heartbeat_within(self.times.election_max + self.election_timeout)
     }
 
     fn has_shared_heartbeat_within(&self, time: Duration) -> bool {

@@ -1,12 +1,13 @@
 //! Leadership transfer to another voter.
 //!
-//! Openraft does not provide this. An election on a voter that lacks an entry, or while the leader is still writing,
+//! Openraft's own transfer needs messages that earlier releases do not know. An election on a voter that lacks an entry, or while the leader is still writing,
 //! leaves the group without a leader for seconds. The leader therefore pauses proposals, waits until the target has all
 //! entries, and then requests it to start an election. Commands that arrive in the meantime wait and are then
 //! redirected to the new leader. If the transfer fails, they are proposed here.
 
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use pharos_model::NodeId;
 use pharos_rpc::peers::CallError;
 use pharos_wal::entry::LogId;
@@ -141,7 +142,7 @@ impl Group {
         let awaits_leader = after(&status) && self.awaited.waits().contains_key(&leader);
         if !awaits_leader {
             self.awaited.insert(leader, status.term + 1);
-            if self.raft.trigger().elect().await.is_err() {
+            if self.raft.trigger().elect(false).await.is_err() {
                 return false;
             }
         }

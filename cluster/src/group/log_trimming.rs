@@ -5,13 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_model::NodeId;
-use pharos_wal::LogError;
-use pharos_watch::Latest;
-use tokio::sync::oneshot;
 use tracing::info;
 
 use super::{Group, RaftLogId};
-use crate::raft::{Checkpoints, to_log_id};
+use crate::raft::{Checkpoints, Peek, durable, to_log_id};
 use crate::state_machine::CheckpointError;
 
 /// Timeout for openraft to report a checkpoint or a purge, which takes one iteration of its main loop.
@@ -82,9 +79,7 @@ impl Group {
             let known = wait.metrics(|metrics| metrics.snapshot >= Some(upto), "checkpoint known").await;
             known.map_err(|error| error.to_string())?;
         }
-        let (done, covered) = oneshot::channel();
-        self.log.cover(to_log_id(&upto), Box::new(|outcome| drop(done.send(outcome))));
-        covered.await.unwrap_or(Err(LogError::Stopped)).map_err(|error| error.to_string())
+        durable(|done| self.log.cover(to_log_id(&upto), done)).await.map_err(|error| error.to_string())
     }
 
     /// Purges the Raft log before the older of the two checkpoints, except for entries that other members may need.
@@ -100,10 +95,19 @@ impl Group {
                 upto = self.copies.spare(upto, |member| self.reached(member));
             }
         }
-        if self.log.gone().is_none_or(|gone| gone.index < upto)
-            && let Err(error) = self.raft.trigger().purge_log(upto).await
-        {
-            info!(group = %self.id, %error, "cannot trim the Raft log after a checkpoint, retrying at the next one");
+
+        // Openraft purges only what a checkpoint that it knows of covers.
+        let Some(known) = self.raft.metrics().peek(|metrics| metrics.snapshot) else { return };
+        upto = upto.min(known.index);
+        if self.log.gone().is_some_and(|gone| gone.index >= upto) {
+            return;
+        }
+
+        match self.raft.trigger().purge_log(upto).await {
+            Ok(()) => self.purging.send_modify(|purging| *purging = Some(upto).max(*purging)),
+            Err(error) => {
+                info!(group = %self.id, %error, "cannot trim the Raft log after a checkpoint, retrying at the next one");
+            }
         }
     }
 

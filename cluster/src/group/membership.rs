@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 use pharos_model::NodeId;
-use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 
 use super::{Group, GroupStatus};
 use crate::proposer::leader_text;
+use crate::raft::{Peek, TypeConfig, send_or_drop};
 
 /// Timeout for a quorum to commit a change. The change may still complete afterwards.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
@@ -149,17 +150,27 @@ impl Group {
         change: ChangeMembers<NodeId, BasicNode>,
         leaving: RemovedVoters,
     ) -> Result<(), MembershipError> {
+        let term = self.leader_status()?.term;
         let changed = async {
+            // Openraft refuses a change until the leader's first entry is committed.
+            drop(self.wait_read_index(term, CHANGE_MAX).await);
             let written = self.raft.change_membership(change, leaving == RemovedVoters::AsLearner).await?;
             // The group's reported membership is updated slightly later, so wait for it.
             let mut statuses = self.raft.server_metrics();
-            let _ = statuses.wait_for(|now| *now.membership_config.log_id() >= Some(written.log_id)).await;
+            let _ = statuses.wait_until(|now| *now.membership_config.log_id() >= Some(written.log_id)).await;
             Ok(())
         };
         match tokio::time::timeout(CHANGE_MAX, changed).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(from_raft_error(error)),
             Err(_) => Err(MembershipError::Unconfirmed { waited: CHANGE_MAX }),
+        }
+    }
+
+    /// Ends the leadership of this node once a change that has removed it is committed.
+    pub(crate) fn step_down_if_removed(&self, status: &GroupStatus) {
+        if status.is_leader && !status.is_member(self.node_id) && self.members_committed() {
+            send_or_drop(self.raft.trigger().refresh_server_state(None, None));
         }
     }
 
@@ -171,16 +182,23 @@ impl Group {
     }
 }
 
-fn from_raft_error(error: RaftError<NodeId, ClientWriteError<NodeId, BasicNode>>) -> MembershipError {
+fn from_raft_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> MembershipError {
+    let error = match error {
+        RaftError::Fatal(fatal) => return MembershipError::Stopped { reason: fatal.to_string() },
+        RaftError::APIError(error) => error,
+    };
+
     match error {
-        RaftError::Fatal(fatal) => MembershipError::Stopped { reason: fatal.to_string() },
-        RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => {
+        ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to) => {
             MembershipError::NotLeader { leader: to.leader_id }
         }
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => match error {
-            ChangeMembershipError::InProgress(_) => MembershipError::InProgress,
-            ChangeMembershipError::EmptyMembership(_) => MembershipError::NoVoters,
-            ChangeMembershipError::LearnerNotFound(missing) => MembershipError::NotMember { node: missing.node_id },
-        },
+        ClientWriteError::ChangeMembershipError(ChangeMembershipError::EmptyMembership(_)) => MembershipError::NoVoters,
+        ClientWriteError::ChangeMembershipError(ChangeMembershipError::LearnerNotFound(missing)) => {
+            MembershipError::NotMember { node: missing.node_id }
+        }
+        // With majorities as quorums, the other errors mean that an earlier change or election has not finished.
+        ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_) => {
+            MembershipError::InProgress
+        }
     }
 }

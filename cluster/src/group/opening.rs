@@ -2,30 +2,31 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use futures::future::BoxFuture;
+use openraft::BasicNode;
+use openraft::async_runtime::WatchReceiver;
 use openraft::storage::StorageHelper;
-use openraft::{BasicNode, Raft};
 use parking_lot::Mutex;
 use pharos_model::supervisor::catch_panic;
 use pharos_model::{NodeId, Opaque};
 use pharos_wal::GroupLog;
-use pharos_wal::entry::{GroupId, LogId};
-use pharos_watch::Latest;
+use pharos_wal::entry::{GroupId, LogId, Vote};
 use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::error;
 
 use super::closing::{stop_core, stop_log};
+use super::status::status_changes;
 use super::{
     Group, GroupContext, GroupError, GroupStatus, LeaderTerm, RestoredStateMachine, StartMode, has_applied_own_entry,
     is_vote_suspended, replay,
 };
 use crate::proposer::{Proposer, RaftHandle};
 use crate::raft::{
-    AwaitedNodes, CommitNotices, GroupNetworkFactory, LeaderSwitches, LogStore, RaftStateMachineAdapter, Runtime,
-    SnapshotReceivers, StateMachineDriver, TypeConfig, library_config, reset_vote, resign,
+    AwaitedNodes, CommitNotices, ElectionTimer, GroupNetworkFactory, LeaderSwitches, LogStore, LongestLog, Peek, Raft,
+    RaftStateMachineAdapter, SnapshotReceivers, StateMachineDriver, durable, library_config, to_log_id,
 };
 use crate::rollback_guard::RollbackGuard;
 
@@ -54,55 +55,41 @@ impl Group {
 
         let alone = has_no_other_member(context, start, &store, &machine).await;
         let is_alone = alone.map_err(|reason| GroupError::Core { group: id, reason })?;
-        repair_vote(context, &log, &machine, &store, start, is_alone).await?;
+        repair_vote(context, &log, &machine, start, is_alone).await?;
 
         // A leader on an old disk would give new entries the log ids of those that it has forgotten.
-        let store = if is_alone { store } else { store.without_leadership_of(context.node_id) };
+        let store = store.without_leadership_of(context.node_id);
         let rollback_guard =
             (!is_alone).then(|| RollbackGuard::new(context.clock.monotonic(), context.times, log.last().is_some()));
-        let vote = log.hard_state().vote.filter(|vote| is_alone && vote.committed && vote.node == context.node_id);
-        let resumed_at = vote.zip(log.last()).map(|(vote, last)| LogId { term: vote.term, ..last });
-
-        let config = Arc::new(library_config(id.0, context.times));
-        let election_timeout = Duration::from_millis(config.new_rand_election_timeout::<Runtime>());
-        let ticking = watch::Sender::new(true);
 
         let copies = SnapshotReceivers::default();
         let switches = Arc::new(LeaderSwitches::default());
         let notices = Arc::new(CommitNotices::default());
         let awaited = Arc::new(AwaitedNodes::default());
+        let longest_log = Arc::new(LongestLog::default());
+        let purging = watch::Sender::new(None);
         let network = GroupNetworkFactory {
             group: id,
             copies: copies.clone(),
             peers: Arc::clone(&context.peers),
             snapshots: Arc::clone(&context.snapshots),
-            snapshots_sent: Arc::default(),
             windows: Arc::clone(&context.windows),
             switches: Arc::clone(&switches),
             notices: Arc::clone(&notices),
             awaited: Arc::clone(&awaited),
+            longest_log: Arc::clone(&longest_log),
+            purging: purging.subscribe(),
             heartbeat: context.times.heartbeat,
             protocol: Arc::clone(&context.protocol),
             metrics: context.metrics.clone(),
         };
 
+        let config = Arc::new(library_config(id.0, context.times));
         let raft = Raft::new(context.node_id, config, network, store, RaftStateMachineAdapter(Arc::clone(&machine)));
-        let raft = context
-            .ticks
-            .apply_to(raft, ticking.subscribe(), election_timeout)
-            .await
-            .map_err(|error| GroupError::Core { group: id, reason: error.to_string() })?;
+        let raft = raft.await.map_err(|error| GroupError::Core { group: id, reason: error.to_string() })?;
 
         let waited = context.leader_wait_max;
-        let opened = RunningCore {
-            node_id: context.node_id,
-            id,
-            start,
-            raft: &raft,
-            machine: &machine,
-            log: &log,
-            resumed: resumed_at,
-        };
+        let opened = RunningCore { node_id: context.node_id, id, start, raft: &raft, machine: &machine, log: &log };
         let led = tokio::time::timeout(waited, opened.elect_sole_member()).await;
         if let Err(error) = led.unwrap_or(Err(GroupError::NoLeader { group: id, waited })) {
             // The core may be blocked on a WAL that cannot write. Stopping the WAL first unblocks it.
@@ -130,26 +117,35 @@ impl Group {
             }
         })));
 
+        let mut random = fastrand::Rng::new();
+        let election_timeout = context.times.random_election_timeout(&mut random);
+        let (allows_elections, is_allowed) = watch::channel(false);
+        let timer = ElectionTimer { raft: raft.clone(), times: context.times, is_allowed, longest_log, random };
+
         Ok(Self {
             id,
             node_id: context.node_id,
             peers: Arc::clone(&context.peers),
+            status_changes: status_changes(&raft),
             raft: Opaque::new(raft),
             machine,
             log,
             proposer,
             worker,
-            resumed_at,
             rollback_guard: Mutex::new(rollback_guard),
             placement: Arc::clone(&context.placement),
             changing: tokio::sync::Mutex::new(()),
             installing: AtomicUsize::new(0),
             copies,
+            purging,
             clock: Arc::clone(&context.clock),
             leader_contact: Mutex::new(None),
-            lease: context.times.election_max,
+            times: context.times,
             election_timeout,
-            ticking,
+            allows_elections,
+            _election_timer: AbortOnDropHandle::new(tokio::spawn(timer.run())),
+            is_resting: AtomicBool::new(false),
+            is_silent: AtomicBool::new(false),
             is_probing: Arc::default(),
             leader_cost: Mutex::default(),
             switches,
@@ -170,37 +166,37 @@ impl GroupContext {
     }
 }
 
-/// Adjusts the persisted vote if the Raft log has lost entries.
+/// Adjusts the persisted vote if the WAL has lost records.
 async fn repair_vote(
     context: &GroupContext,
     log: &GroupLog,
-    machine: &Arc<StateMachineDriver>,
-    store: &LogStore,
+    machine: &StateMachineDriver,
     start: StartMode,
     is_alone: bool,
 ) -> Result<(), GroupError> {
     let group = log.id();
-    let core_error = |reason: String| GroupError::Core { group, reason };
-    let lossy = context.log.damage().has(group);
-    if lossy && !is_alone {
+    if context.log.damage().has(group) && !is_alone {
         return Err(GroupError::DataLost { group });
     }
 
-    if start == StartMode::Bootstrap
-        && log.last().is_none()
-        && machine.applied().is_none()
-        && log.hard_state().vote.is_some()
-    {
-        // The group lost its membership together with its first entries. This node was the only member, so starting
-        // over cannot conflict with another replica.
-        error!(%group, "Raft log and checkpoint are lost, starting empty: samples that were not yet in a data file are lost");
-        reset_vote(&mut store.clone()).await.map_err(core_error)?;
-    } else if lossy {
-        // Give up the leadership of the old term. In that term, new entries would get the same log ids as the lost
-        // ones.
-        resign(&mut store.clone()).await.map_err(core_error)?;
-    }
-    Ok(())
+    let stored = log.hard_state().vote;
+    let reached = log.last().max(machine.applied().as_ref().map(to_log_id));
+    let vote = match reached {
+        None if start == StartMode::Bootstrap && stored.is_some() => {
+            // The group lost its membership together with its first entries. This node was the only member, so starting
+            // over cannot conflict with another replica.
+            error!(%group, "Raft log and checkpoint are lost, starting empty: samples that were not yet in a data file are lost");
+            Vote::default()
+        }
+        // The next election must lead to a later term than the data has, or new entries would never be applied.
+        Some(LogId { term, .. }) if is_alone && stored.unwrap_or_default().term < term => {
+            Vote { term, node: context.node_id, committed: false }
+        }
+        _ => return Ok(()),
+    };
+
+    let saved = durable(|done| log.save_vote(vote, done)).await;
+    saved.map_err(|error| GroupError::Core { group, reason: error.to_string() })
 }
 
 /// Returns whether the replica's state names no other member, or is empty in a group that cannot have had one.
@@ -223,18 +219,16 @@ struct RunningCore<'a> {
     node_id: NodeId,
     id: GroupId,
     start: StartMode,
-    raft: &'a Raft<TypeConfig>,
+    raft: &'a Raft,
     machine: &'a StateMachineDriver,
     log: &'a GroupLog,
-    resumed: Option<LogId>,
 }
 
 impl RunningCore<'_> {
-    /// If this node is the only member, makes it the leader and waits until everything is applied. A previous leader
-    /// resumes immediately; otherwise a single-voter election is held. A group with other members, or with none, is left
-    /// as it is.
+    /// If this node is the only member, makes it the leader and waits until everything is applied. A group with
+    /// other members, or with none, is left as it is.
     async fn elect_sole_member(self) -> Result<(), GroupError> {
-        let Self { node_id, id, start, raft, machine, log, resumed } = self;
+        let Self { node_id, id, start, raft, machine, log } = self;
         let core_error = |reason: String| GroupError::Core { group: id, reason };
 
         let initialized = raft.is_initialized().await.map_err(|error| core_error(error.to_string()))?;
@@ -245,21 +239,19 @@ impl RunningCore<'_> {
             // A suspended vote means that this node was once the only voter, was dropped and recreated, and has not yet
             // caught up beyond that old configuration.
             return Ok(());
-        } else if resumed.is_none() {
-            raft.trigger().elect().await.map_err(|error| core_error(error.to_string()))?;
+        } else {
+            raft.trigger().elect(false).await.map_err(|error| core_error(error.to_string()))?;
         }
 
-        raft.runtime_config().elect(true);
         let leads = raft.wait(None).current_leader(node_id, "leads").await;
         let term = leads.map_err(|error| core_error(error.to_string()))?.current_term;
 
         let mut progress = machine.progress();
-        let own =
-            |applied: &Option<LogId>| has_applied_own_entry(*applied, LeaderTerm { term, node: node_id }, resumed);
+        let own = |applied: &Option<LogId>| has_applied_own_entry(*applied, LeaderTerm { term, node: node_id });
         let mut ended = raft.metrics();
         tokio::select! {
             applied = progress.wait_for(own) => applied.map(drop).map_err(|_| core_error("the state machine is gone".to_owned())),
-            _ = ended.wait_for(|metrics| metrics.running_state.is_err()) => Err(core_error("the core ended".to_owned())),
+            _ = ended.wait_until(|metrics| metrics.running_state.is_err()) => Err(core_error("the core ended".to_owned())),
         }
     }
 }

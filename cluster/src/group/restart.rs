@@ -8,16 +8,15 @@ use std::sync::Arc;
 
 use pharos_model::causes::with_causes;
 use pharos_model::{Clock, NodeId};
+use pharos_wal::GroupLog;
 use pharos_wal::entry::{LogId, Vote};
-use pharos_wal::{GroupLog, LogError, OnDurable};
 use pharos_watch::Latest;
-use tokio::sync::oneshot;
 use tracing::error;
 
 use super::{Group, GroupError, RestoredStateMachine, replay};
 use crate::generation::Generation;
 use crate::metrics::RaftMetrics;
-use crate::raft::{AppliedState, StateMachineDriver};
+use crate::raft::{AppliedState, StateMachineDriver, durable};
 use crate::state_machine::StateMachine;
 
 /// A replica whose Raft core is not running.
@@ -110,11 +109,4 @@ impl StoppedReplica {
         let next_index = self.log.last().map_or(0, |last| last.index + 1);
         LogId { term: start.term.max(next_term), node, index: start.index.max(next_index) }
     }
-}
-
-/// Submits a WAL operation and waits until it is on disk.
-async fn durable(submit: impl FnOnce(OnDurable)) -> Result<(), LogError> {
-    let (done, outcome) = oneshot::channel();
-    submit(Box::new(|outcome| drop(done.send(outcome))));
-    outcome.await.unwrap_or(Err(LogError::Stopped))
 }

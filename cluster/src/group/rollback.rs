@@ -16,7 +16,7 @@ use crate::rollback_guard::{NoState, PeerView, RollbackGuard};
 impl Group {
     /// Asks the peers that have not responded yet, and gives the guard up if it keeps the group without a leader.
     pub(crate) fn advance_rollback_guard(self: &Arc<Self>) {
-        let has_leader = self.since_leader_contact().is_some_and(|silence| silence < self.lease);
+        let has_leader = self.since_leader_contact().is_some_and(|silence| silence < self.times.election_max);
         let step = self.with_rollback_guard(|guard, view| {
             view.reachable.keys().for_each(|peer| self.peers.keep_alive(*peer));
             (guard.begin_requests(view), guard.has_waited_too_long(self.node_id, has_leader, view))
@@ -82,7 +82,8 @@ impl Group {
         let voters = if status.all_voters().is_empty() { vec![peers.clone()] } else { status.voters };
         peers.remove(&self.node_id);
 
-        let reachable = peers.into_iter().map(|peer| (peer, self.peers.is_reachable(peer, self.lease))).collect();
+        let reachable =
+            peers.into_iter().map(|peer| (peer, self.peers.is_reachable(peer, self.times.election_max))).collect();
         PeerView { now: self.clock.monotonic(), reachable, voters }
     }
 

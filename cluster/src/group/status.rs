@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use openraft::{BasicNode, Raft};
+use openraft_rt_tokio::TokioWatchReceiver;
 use pharos_model::NodeId;
 use pharos_wal::entry::{LogId, META_GROUP};
 use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::{BacklogTracker, Group, GroupReport, LeaderCost, LeaderTerm, has_applied_own_entry};
-use crate::raft::{TypeConfig, to_log_id};
+use crate::raft::{Peek, Raft, TypeConfig, to_log_id};
 use crate::read_error::ReadError;
 
 /// A group as this node sees it.
@@ -28,7 +29,7 @@ pub struct GroupStatus {
 }
 
 impl GroupStatus {
-    pub(super) fn of(metrics: &RaftServerMetrics<NodeId, BasicNode>) -> Self {
+    pub(super) fn of(metrics: &RaftServerMetrics<TypeConfig>) -> Self {
         let members = metrics.membership_config.membership();
         // The vote comes from disk and the leader from memory, so they can briefly belong to different terms.
         let elected = metrics.vote.committed.then_some(metrics.vote.leader_id.node_id);
@@ -37,7 +38,7 @@ impl GroupStatus {
             leader: metrics.current_leader.filter(|leader| elected == Some(*leader)),
             is_leader: metrics.state.is_leader() && metrics.vote.committed,
             voters: members.get_joint_config().clone(),
-            learners: members.learner_ids().collect(),
+            learners: members.non_write_voter_ids().collect(),
         }
     }
 
@@ -70,17 +71,39 @@ impl GroupStatus {
 }
 
 /// Waits for changes of a group's status.
-pub(crate) struct StatusWatch(watch::Receiver<RaftServerMetrics<NodeId, BasicNode>>);
+pub(crate) struct StatusWatch {
+    changes: watch::Receiver<()>,
+    metrics: TokioWatchReceiver<RaftServerMetrics<TypeConfig>>,
+}
 
 impl StatusWatch {
     /// Waits for the next change. Returns `false` if the group has stopped.
     pub(crate) async fn next(&mut self) -> bool {
-        self.0.changed().await.is_ok()
+        self.changes.changed().await.is_ok()
     }
 
     pub(crate) fn status(&self) -> GroupStatus {
-        self.0.peek(GroupStatus::of)
+        self.metrics.peek(GroupStatus::of)
     }
+}
+
+/// Returns a watch on the changes of the status, which closes when the Raft core stops. Openraft's own would also wake all
+/// its readers at each append, because it has the time of the last contact with the leader.
+pub(super) fn status_changes(raft: &Raft) -> watch::Receiver<()> {
+    let essence = |now: &RaftServerMetrics<TypeConfig>| {
+        (now.vote, now.state, now.current_leader, *now.membership_config.log_id())
+    };
+    let mut metrics = raft.server_metrics();
+    let mut known = metrics.peek(essence);
+
+    let (changed, changes) = watch::channel(());
+    tokio::spawn(async move {
+        while metrics.changed().await.is_ok() {
+            let now = metrics.peek(essence);
+            changed.send_if_modified(|()| std::mem::replace(&mut known, now) != now);
+        }
+    });
+    changes
 }
 
 impl Group {
@@ -108,7 +131,9 @@ impl Group {
     }
 
     pub(crate) fn watch_status(&self) -> StatusWatch {
-        StatusWatch(self.raft.server_metrics())
+        let mut changes = self.status_changes.clone();
+        changes.mark_unchanged();
+        StatusWatch { changes, metrics: self.raft.server_metrics() }
     }
 
     /// Returns a watch on the id of the newest entry applied on this replica.
@@ -135,7 +160,7 @@ impl Group {
     pub(crate) async fn wait_read_index(&self, term: u64, timeout: Duration) -> Result<u64, ReadError> {
         let mut applied = self.applied();
         let leader = LeaderTerm { term, node: self.node_id };
-        let own = applied.wait_for(|applied| has_applied_own_entry(*applied, leader, self.resumed_at));
+        let own = applied.wait_for(|applied| has_applied_own_entry(*applied, leader));
         let applied = tokio::time::timeout(timeout, own).await.ok().and_then(|applied| *applied.ok()?);
         if let Some(applied) = applied {
             return Ok(self.read_index_after(applied));
@@ -149,7 +174,7 @@ impl Group {
     pub(crate) fn try_read_index(&self, term: u64) -> Option<u64> {
         let applied = self.applied().latest()?;
         let leader = LeaderTerm { term, node: self.node_id };
-        has_applied_own_entry(Some(applied), leader, self.resumed_at).then(|| self.read_index_after(applied))
+        has_applied_own_entry(Some(applied), leader).then(|| self.read_index_after(applied))
     }
 
     /// Returns the index that a read must wait for. The applied index covers all acknowledged writes. A read of the metadata
@@ -218,7 +243,7 @@ impl Group {
     }
 }
 
-fn status(raft: &Raft<TypeConfig>) -> GroupStatus {
+fn status(raft: &Raft) -> GroupStatus {
     raft.server_metrics().peek(GroupStatus::of)
 }
 
@@ -226,9 +251,10 @@ fn status(raft: &Raft<TypeConfig>) -> GroupStatus {
 mod tests {
     use std::sync::Arc;
 
-    use openraft::{ServerState, Vote};
+    use openraft::ServerState;
 
     use super::*;
+    use crate::raft::Vote;
 
     #[test]
     fn a_leader_is_named_with_its_own_term_alone() {
@@ -238,7 +264,9 @@ mod tests {
                 vote,
                 state: ServerState::Follower,
                 current_leader: Some(NodeId(current_leader)),
+                last_leader_contact: None,
                 membership_config: Arc::default(),
+                committed_membership_config: Arc::default(),
             })
         };
         let named = |vote, leader| (status(vote, leader).term, status(vote, leader).leader);

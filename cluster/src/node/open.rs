@@ -28,7 +28,7 @@ use crate::heartbeats::SharedHeartbeats;
 use crate::leader_router::{LeaderRouter, Routes};
 use crate::links::Links;
 use crate::meta::{Cells, Cluster, FirstMember, MetaClient, MetaError, MetaStateMachine};
-use crate::raft::{SendWindows, TickGrid};
+use crate::raft::SendWindows;
 use crate::read_index::ReadIndexer;
 
 /// Maximum number of Raft snapshots that are sent at the same time, because they are held in memory.
@@ -189,7 +189,6 @@ fn context(node_id: NodeId, log: Arc<Log>, had_others: bool, options: &NodeOptio
         node_id,
         peers: Arc::clone(&options.cluster.peers),
         times: options.cluster.times,
-        ticks: TickGrid::new(pharos_tick::last_tick(options.cluster.times.heartbeat), options.cluster.times),
         snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
         // A window is as large as the largest entry.
         windows: Arc::new(SendWindows::new(

@@ -571,12 +571,12 @@ async fn a_group_that_lost_entries_leads_in_a_new_term() {
     sim.put(&path, bytes);
     let again = start(&sim).await;
     assert_eq!(again.commands(1), numbered(1));
-    // It is unknown which other groups had records there, so every group leads in a new term.
+    // In the old term, new entries would get the log ids of the lost ones.
     assert_eq!([term(&again, 0), term(&again, 1)], [before[0] + 1, before[1] + 1]);
-    let terms = [term(&again, 0), term(&again, 1)];
     stop(again).await;
     let again = start(&sim).await;
-    assert_eq!([term(&again, 0), term(&again, 1)], terms, "the damage is made up for");
+    assert_eq!(again.commands(1), numbered(1));
+    assert!(!again.node.context.log.damage().has(GroupId(2)), "the damage is made up for");
     stop(again).await;
 }
 

@@ -1,6 +1,6 @@
 //! Tracks the messages that a replica awaits in an election, so that it does not start another while they are under way.
 //!
-//! Openraft campaigns again after each election timeout. Among nodes that take longer to respond, no election would end.
+//! A candidate campaigns again after each election timeout. Among nodes that take longer to respond, no election would end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// Timeout of a request for a vote. It is also the longest time for which a replica awaits a message.
 pub(crate) const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The voters whose response a candidate awaits, or the candidate whose first append a voter awaits.
+/// The voters whose response or whose own campaign a candidate awaits, or the candidate whose first append a voter awaits.
 #[derive(Debug, Default)]
 pub(crate) struct AwaitedNodes(Mutex<BTreeMap<NodeId, Awaited>>);
 

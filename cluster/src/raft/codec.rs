@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use openraft::{BasicNode, CommittedLeaderId, Membership, StoredMembership};
+use openraft::BasicNode;
 use pharos_model::NodeId;
 use pharos_model::binary::{Malformed, Reader, put_len32, put_prefixed32, put_u64, require};
 use pharos_wal::entry;
 
-type LogId = openraft::LogId<NodeId>;
+use super::{LeaderId, LogId, Membership, StoredMembership};
 
 const STATE_VERSION: u8 = 1;
 
@@ -18,7 +18,7 @@ const STATE_VERSION: u8 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AppliedState {
     pub applied: Option<LogId>,
-    pub membership: StoredMembership<NodeId, BasicNode>,
+    pub membership: StoredMembership,
     /// The [running hash](crate::log_hash) up to `applied`, once it has started.
     pub hash: Option<u64>,
 }
@@ -27,7 +27,7 @@ impl AppliedState {
     /// Returns the state of a single-member group in which everything up to `last` is applied.
     pub(crate) fn alone(node: NodeId, last: Option<entry::LogId>) -> Self {
         let applied = last.map(from_log_id);
-        let membership = Membership::new(vec![BTreeSet::from([node])], BTreeMap::from([(node, BasicNode::default())]));
+        let membership = Membership::from(BTreeMap::from([(node, BasicNode::default())]));
         Self { applied, membership: StoredMembership::new(applied, membership), hash: None }
     }
 
@@ -63,13 +63,13 @@ impl AppliedState {
     }
 }
 
-pub(super) fn encode_membership(membership: &Membership<NodeId, BasicNode>) -> Bytes {
+pub(super) fn encode_membership(membership: &Membership) -> Bytes {
     let mut out = Vec::new();
     put_membership(&mut out, membership);
     Bytes::from(out)
 }
 
-pub(super) fn decode_membership(bytes: &[u8]) -> Result<Membership<NodeId, BasicNode>, Malformed> {
+pub(super) fn decode_membership(bytes: &[u8]) -> Result<Membership, Malformed> {
     membership(&mut Reader::new(bytes))
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn to_log_id(id: &LogId) -> entry::LogId {
 }
 
 pub(crate) fn from_log_id(id: entry::LogId) -> LogId {
-    LogId::new(CommittedLeaderId::new(id.term, id.node), id.index)
+    LogId::new(LeaderId { term: id.term, node_id: id.node }, id.index)
 }
 
 pub(super) fn put_option_id(out: &mut Vec<u8>, id: Option<LogId>) {
@@ -90,7 +90,7 @@ pub(super) fn put_option_id(out: &mut Vec<u8>, id: Option<LogId>) {
     }
 }
 
-fn put_membership(out: &mut Vec<u8>, membership: &Membership<NodeId, BasicNode>) {
+fn put_membership(out: &mut Vec<u8>, membership: &Membership) {
     put_len32(out, membership.get_joint_config().len());
     for voters in membership.get_joint_config() {
         put_len32(out, voters.len());
@@ -108,13 +108,13 @@ fn put_membership(out: &mut Vec<u8>, membership: &Membership<NodeId, BasicNode>)
 /// Reads an optional log id. The index `u64::MAX` is rejected, so that every index has a successor.
 pub(super) fn option_id(reader: &mut Reader<'_>) -> Result<Option<LogId>, Malformed> {
     reader.option("log id", |reader| {
-        let leader = CommittedLeaderId::new(reader.u64("term")?, NodeId(reader.u64("node")?));
+        let leader = LeaderId { term: reader.u64("term")?, node_id: NodeId(reader.u64("node")?) };
         let index = reader.u64("index")?;
         require(index < u64::MAX, "index").map(|()| LogId::new(leader, index))
     })
 }
 
-fn membership(reader: &mut Reader<'_>) -> Result<Membership<NodeId, BasicNode>, Malformed> {
+fn membership(reader: &mut Reader<'_>) -> Result<Membership, Malformed> {
     let mut configs = Vec::new();
     for _ in 0..reader.u32("count")? {
         let mut voters = BTreeSet::new();
@@ -128,5 +128,5 @@ fn membership(reader: &mut Reader<'_>) -> Result<Membership<NodeId, BasicNode>, 
         let id = NodeId(reader.u64("node")?);
         nodes.insert(id, BasicNode::new(reader.prefixed32_str("address")?));
     }
-    Ok(Membership::new(configs, nodes))
+    Membership::new(configs, nodes).map_err(|_| Malformed("voter"))
 }

@@ -58,9 +58,8 @@ impl CommitNotices {
 
 #[cfg(test)]
 mod tests {
-    use openraft::Vote;
-
     use super::*;
+    use crate::raft::Vote;
 
     const MEMBER: NodeId = NodeId(2);
 

@@ -5,14 +5,13 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
-use openraft::{BasicNode, OptionalSend, Snapshot, Vote};
-use parking_lot::Mutex;
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory};
+use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::{BasicNode, LogIdOptionExt, OptionalSend, RaftNetworkV2};
 use pharos_model::binary::Malformed;
 use pharos_model::{Feature, NodeId};
 use pharos_rpc::peers::{CallError, Peers};
@@ -21,7 +20,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
-use super::TypeConfig;
+use super::adapter::Snapshot;
 use super::append::{Appender, LeaderSwitches, Link};
 use super::awaited::{AwaitedNodes, VOTE_TIMEOUT};
 use super::commit_notice::CommitNotices;
@@ -30,7 +29,7 @@ use super::snapshot::SnapshotData;
 use super::snapshot_retention::SnapshotReceivers;
 use super::snapshot_send::{Measure, SnapshotDelay, measure, pieces, with_progress_timeout};
 use super::state_machine::SnapshotCopy;
-use super::wire;
+use super::{LongestLog, TypeConfig, Vote, wire};
 use crate::method;
 use crate::metrics::RaftMetrics;
 
@@ -54,12 +53,12 @@ pub(crate) struct GroupNetworkFactory {
     pub snapshots: Arc<Semaphore>,
     /// The members of this group that are receiving a snapshot.
     pub copies: SnapshotReceivers,
-    /// The number of snapshots that this group has sent.
-    pub snapshots_sent: Arc<AtomicU64>,
     pub windows: Arc<SendWindows>,
     pub switches: Arc<LeaderSwitches>,
     pub notices: Arc<CommitNotices>,
     pub awaited: Arc<AwaitedNodes>,
+    pub longest_log: Arc<LongestLog>,
+    pub purging: watch::Receiver<Option<u64>>,
     pub heartbeat: Duration,
     /// The protocol version in effect.
     pub protocol: Arc<AtomicU32>,
@@ -70,8 +69,7 @@ pub(crate) struct GroupNetworkFactory {
 pub(crate) struct GroupNetwork {
     network: GroupNetworkFactory,
     to: NodeId,
-    /// Never locked. The mutex only makes the client `Sync`, which openraft requires.
-    appender: Mutex<Appender>,
+    appender: Appender,
     holdback: SnapshotDelay,
     /// The last logged reason why a snapshot was not sent.
     last_logged: String,
@@ -106,6 +104,7 @@ impl GroupNetworkFactory {
             heartbeat: self.heartbeat,
             notices: Arc::clone(&self.notices),
             notices_held: self.metrics.commit_notices_held.clone(),
+            purging: self.purging.clone(),
         })
     }
 }
@@ -117,7 +116,7 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetworkFactory {
         GroupNetwork {
             network: self.clone(),
             to: target,
-            appender: Mutex::new(self.appender(target)),
+            appender: self.appender(target),
             holdback: SnapshotDelay::default(),
             last_logged: String::new(),
         }
@@ -139,7 +138,7 @@ impl GroupNetwork {
     }
 
     /// Exports the store and sends it. On success, the receiver has it on disk.
-    async fn send_snapshot(&mut self, vote: Vote<NodeId>, snapshot: SnapshotData) -> Result<Vote<NodeId>, LinkError> {
+    async fn send_snapshot(&mut self, vote: Vote, snapshot: SnapshotData) -> Result<Vote, LinkError> {
         let node = self.to;
         let failed = |reason: String| LinkError::Copy { node, reason };
         let copied = pharos_blocking::spawn(move || snapshot.into_snapshot()).await;
@@ -167,50 +166,55 @@ impl GroupNetwork {
     }
 }
 
-impl RaftNetwork<TypeConfig> for GroupNetwork {
+impl RaftNetworkV2<TypeConfig> for GroupNetwork {
+    type SnapshotData = SnapshotData;
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<NodeId>, RPCError<NodeId, BasicNode, RaftError<NodeId>>> {
-        let snapshots_sent = self.network.snapshots_sent.load(Ordering::SeqCst);
-        Ok(self.appender.get_mut().append(request, snapshots_sent).await?)
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        Ok(self.appender.append(request).await?)
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<NodeId>,
+        request: VoteRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<VoteResponse<NodeId>, RPCError<NodeId, BasicNode, RaftError<NodeId>>> {
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let body = wire::encode_vote(self.network.group, &request);
         let term = request.vote.leader_id.term;
         self.network.awaited.insert(self.to, term);
         let called = self.network.peers.call(self.to, method::VOTE, body, VOTE_TIMEOUT).await;
         self.network.awaited.remove(self.to, term);
+
         let decoded =
             called.map_err(LinkError::from).and_then(|response| self.read(&response, wire::decode_vote_response));
-        Ok(decoded.map_err(|error| Unreachable::new(&error))?)
+        let response = decoded.map_err(|error| Unreachable::new(&error))?;
+        self.network.longest_log.record(response.last_log_id);
+        if (response.last_log_id, response.vote) > (request.last_log_id, request.vote) {
+            // That voter has the better claim. On a slow link, its campaign or its first append takes a while to arrive.
+            self.network.awaited.insert(self.to, term);
+        }
+        Ok(response)
     }
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote<NodeId>,
-        snapshot: Snapshot<TypeConfig>,
+        vote: Vote,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<NodeId>, StreamingError<TypeConfig, Fatal<NodeId>>> {
-        let network = self.network.clone();
-        let committed = snapshot.meta.last_log_id;
-        let mut heartbeats = network.appender(self.to);
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         // Retain the entries that openraft will replicate after the snapshot.
-        self.network.copies.note(self.to, committed.map_or(0, |last| last.index));
+        self.network.copies.note(self.to, snapshot.meta.last_log_id.index().unwrap_or(0));
 
         let send = async {
             let snapshots = Arc::clone(&self.network.snapshots);
             // The semaphore is never closed.
             let permit = snapshots.acquire().await;
             let begun = Instant::now();
-            let sent = self.send_snapshot(vote, *snapshot.snapshot).await;
+            let sent = self.send_snapshot(vote, snapshot.snapshot).await;
             drop(permit);
 
             if let Err(error) = &sent {
@@ -222,19 +226,17 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
             sent
         };
 
-        tokio::select! {
-            closed = cancel => Err(closed.into()),
-            never = heartbeats.keep_alive_forever(vote, committed, network.heartbeat) => match never {},
-            sent = send => {
-                let vote = sent.map_err(|error| Unreachable::new(&error))?;
-                network.snapshots_sent.fetch_add(1, Ordering::SeqCst);
-                network.metrics.snapshots_sent.inc();
-                Ok(SnapshotResponse::new(vote))
-            }
-        }
+        let sent = tokio::select! {
+            closed = cancel => return Err(closed.into()),
+            sent = send => sent,
+        };
+
+        let vote = sent.map_err(|error| Unreachable::new(&error))?;
+        self.network.metrics.snapshots_sent.inc();
+        Ok(SnapshotResponse::new(vote))
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(RETRY))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(RETRY)))
     }
 }

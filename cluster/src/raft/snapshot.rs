@@ -15,8 +15,6 @@ pub(crate) struct SnapshotData(Source);
 enum Source {
     Live(Arc<StateMachineDriver>),
     Received(IncomingSnapshot),
-    /// The placeholder that openraft hands out to be filled by the receiver of a snapshot.
-    Blank,
 }
 
 impl SnapshotData {
@@ -28,15 +26,13 @@ impl SnapshotData {
         Self(Source::Received(arrival))
     }
 
-    pub(super) fn empty() -> Self {
-        Self(Source::Blank)
-    }
-
     /// Exports the snapshot for another node. No entries are applied while the state is captured.
     pub(super) fn into_snapshot(self) -> Result<SnapshotCopy, CheckpointError> {
         match self.0 {
             Source::Live(machine) => machine.export(),
-            Source::Received(_) | Source::Blank => Err(nothing("a received Raft snapshot cannot be forwarded")),
+            Source::Received(_) => {
+                Err(CheckpointError::Damaged { reason: "a received Raft snapshot cannot be forwarded".to_owned() })
+            }
         }
     }
 
@@ -45,7 +41,6 @@ impl SnapshotData {
         let other = match self.0 {
             Source::Received(arrival) => return Ok(arrival),
             Source::Live(other) => other,
-            Source::Blank => return Err(nothing("nothing was received")),
         };
         let SnapshotCopy { state, export } = other.export()?;
         let mut arrival = machine.begin_snapshot_import(state)?;
@@ -58,16 +53,11 @@ impl SnapshotData {
     }
 }
 
-fn nothing(reason: &str) -> CheckpointError {
-    CheckpointError::Damaged { reason: reason.to_owned() }
-}
-
 impl fmt::Debug for SnapshotData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match &self.0 {
             Source::Live(_) => "SnapshotData::Live",
             Source::Received(_) => "SnapshotData::Received",
-            Source::Blank => "SnapshotData::Blank",
         })
     }
 }

@@ -4,27 +4,25 @@
 //! position matches its content. Async threads never wait for that lock.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use openraft::storage::SnapshotMeta;
-use openraft::{BasicNode, EntryPayload, StoredMembership};
+use openraft::EntryPayload;
 use parking_lot::Mutex;
-use pharos_model::{Clock, NodeId};
+use pharos_model::Clock;
 use pharos_wal::entry;
 use pharos_watch::Latest;
 use tokio::sync::watch;
 
-use super::TypeConfig;
 use super::arrival::IncomingSnapshot;
 use super::codec::{AppliedState, from_log_id, to_log_id};
 use super::config::{Commands, Responses};
+use super::{LogId, RaftEntry, StoredMembership, TypeConfig};
 use crate::log_hash::{HashMark, HashMarks, next_hash};
 use crate::metrics::RaftMetrics;
 use crate::state_machine::{CheckpointError, Export, StateMachine};
 
-pub(super) type RaftEntry = openraft::Entry<TypeConfig>;
-pub(super) type LogId = openraft::LogId<NodeId>;
-pub(super) type Meta = SnapshotMeta<NodeId, BasicNode>;
+pub(super) type Meta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 
 /// Commands up to this size are applied on the async thread. That is about 6,000 samples, or half a millisecond.
 /// Handing one scrape to another thread costs about as much as applying it.
@@ -47,8 +45,7 @@ pub(crate) struct StateMachineDriver {
     /// The id of the newest applied entry. It is updated before the proposers of the entries receive their results.
     progress: watch::Sender<Option<entry::LogId>>,
     covered: watch::Sender<DurableIndex>,
-    /// Number of installed snapshots.
-    install_count: watch::Sender<u64>,
+    imports_begun: AtomicU64,
     metrics: RaftMetrics,
     clock: Arc<dyn Clock>,
 }
@@ -96,7 +93,7 @@ impl StateMachineDriver {
             marks: Mutex::new(first_marks(&applied)),
             applied: Mutex::new(applied),
             saved: Mutex::new(Saved { snapshot, unreported: None, checkpoints }),
-            install_count: watch::Sender::new(0),
+            imports_begun: AtomicU64::new(0),
             metrics,
             clock,
         })
@@ -128,16 +125,10 @@ impl StateMachineDriver {
         self.covered.subscribe()
     }
 
-    /// Returns the number of installed snapshots. Entries that a snapshot covers take effect without their proposers
-    /// receiving a result.
-    pub(crate) fn install_count(&self) -> u64 {
-        self.install_count.latest()
-    }
-
-    /// Waits until the number of installed snapshots differs from `known`.
-    pub(crate) async fn installed(&self, known: u64) {
-        // This cannot fail, because the driver owns the sender.
-        drop(self.install_count.subscribe().wait_for(|installs| *installs != known).await);
+    /// Returns how many snapshots have begun to arrive. Entries that a snapshot covers take effect without their
+    /// proposers receiving a result.
+    pub(crate) fn imports_begun(&self) -> u64 {
+        self.imports_begun.load(Ordering::SeqCst)
     }
 
     /// Applies entries in order, skipping those that the state machine already has.
@@ -230,6 +221,7 @@ impl StateMachineDriver {
 
     /// Starts to receive a snapshot whose position is `state`. Blocks.
     pub(crate) fn begin_snapshot_import(&self, state: AppliedState) -> Result<IncomingSnapshot, CheckpointError> {
+        self.imports_begun.fetch_add(1, Ordering::SeqCst);
         Ok(IncomingSnapshot::new(state, Arc::clone(&self.port).import()?))
     }
 
@@ -246,7 +238,6 @@ impl StateMachineDriver {
         // Older checkpoints belong to the Raft log that the snapshot has replaced.
         let checkpoints = Checkpoints { older: applied, newest: applied };
         *self.saved.lock() = Saved { snapshot: Some(meta.clone()), unreported: None, checkpoints };
-        self.install_count.send_modify(|installs| *installs += 1);
         self.progress.send_replace(applied.as_ref().map(to_log_id));
         self.set_durable(applied);
         Ok(())
@@ -289,10 +280,8 @@ impl StateMachineDriver {
     }
 }
 
-/// Builds the snapshot metadata. The snapshot id is derived from the applied position.
 pub(super) fn meta(applied: &AppliedState) -> Meta {
-    let id = applied.applied.map_or_else(|| "empty".to_owned(), |id| id.to_string());
-    SnapshotMeta { last_log_id: applied.applied, last_membership: applied.membership.clone(), snapshot_id: id }
+    Meta { last_log_id: applied.applied, last_membership: applied.membership.clone() }
 }
 
 fn first_marks(state: &AppliedState) -> HashMarks {

@@ -1,32 +1,27 @@
 //! Openraft's log storage traits, implemented on one group's part of the WAL.
 
 use std::fmt::Debug;
-use std::io;
+use std::io::{Error, Result};
 use std::ops::{Bound, RangeBounds};
 
-use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
-use openraft::{EntryPayload, OptionalSend, RaftLogReader, StorageError, StorageIOError};
+use futures::{Stream, stream};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftLogReader};
 use pharos_model::NodeId;
-use pharos_wal::entry::{Entry, Payload, Vote};
-use pharos_wal::{GroupLog, LogError};
+use pharos_wal::entry::{self, Entry, Payload};
+use pharos_wal::{GroupLog, LogError, OnDurable};
 use tokio::sync::{oneshot, watch};
 
-use super::TypeConfig;
 use super::codec::{decode_membership, encode_membership, from_log_id, to_log_id};
 use super::config::Commands;
 use super::state_machine::{DurableIndex, StateMachineDriver};
-
-type RaftEntry = openraft::Entry<TypeConfig>;
-type LogId = openraft::LogId<NodeId>;
-type RaftVote = openraft::Vote<NodeId>;
-type Result<T> = std::result::Result<T, StorageError<NodeId>>;
+use super::{LogId, RaftEntry, TypeConfig, Vote};
 
 /// Maximum size of the commands in one replication request, unless a single entry is larger. Two requests fit a node's
 /// send window, so that one is on the wire while the other awaits its response.
 const READ_BYTES_MAX: usize = 512 << 10;
 
-/// The log store of the Raft core. The core reads entries only to apply them, so reading evicts them from memory.
-/// Replication reads through [`LogReader`] instead.
+/// The log store of the Raft core.
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     log: GroupLog,
@@ -37,18 +32,12 @@ pub(crate) struct LogStore {
     former_leader: Option<NodeId>,
 }
 
-/// Reads entries for replication to a peer.
-#[derive(Clone, Debug)]
-pub(crate) struct LogReader {
-    log: GroupLog,
-}
-
 impl LogStore {
     pub(crate) fn new(log: GroupLog) -> Self {
         Self { log, covered: None, is_irrevocable: None, former_leader: None }
     }
 
-    /// Keeps `node` from resuming a leadership from before its restart. Unlike [`resign`], this needs no room on the disk.
+    /// Keeps `node` from resuming a leadership from before its restart. This needs no room on the disk.
     pub(crate) fn without_leadership_of(self, node: NodeId) -> Self {
         Self { former_leader: Some(node), ..self }
     }
@@ -69,17 +58,17 @@ impl LogStore {
     fn commits_irrevocable(&self, upto: u64) -> Result<bool> {
         let Some(is_irrevocable) = self.is_irrevocable else { return Ok(false) };
         let from = self.log.hard_state().committed.map_or(0, |committed| committed.index + 1);
-        let entries = self.log.read(from.min(upto + 1), upto + 1).map_err(read_error)?;
+        let entries = self.log.read(from.min(upto + 1), upto + 1).map_err(Error::other)?;
         Ok(entries.iter().any(|entry| match &entry.payload {
             Payload::Commands(commands) => commands.iter().any(|command| is_irrevocable(command)),
             _ => false,
         }))
     }
 
-    async fn wait_covered(&mut self, index: u64) -> std::result::Result<(), String> {
+    async fn wait_covered(&mut self, index: u64) -> Result<()> {
         let Some(covered) = &mut self.covered else { return Ok(()) };
         let known = covered.wait_for(|covered| covered.as_ref().map_or(true, |upto| *upto >= Some(index))).await;
-        known.map_err(|_| "the state machine is gone".to_owned())?.clone().map(drop)
+        known.map_err(|_| Error::other("the state machine is gone"))?.clone().map(drop).map_err(Error::other)
     }
 }
 
@@ -89,24 +78,26 @@ impl RaftLogReader<TypeConfig> for LogStore {
         range: RB,
     ) -> Result<Vec<RaftEntry>> {
         let (from, to) = bounds(&range);
-        from_entries(self.log.take_applied(from, to))
+        self.log.read(from, to).map_err(Error::other)?.into_iter().map(from_entry).collect()
     }
-}
 
-impl RaftLogReader<TypeConfig> for LogReader {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+    /// Openraft streams entries only to apply them, so this evicts them from memory.
+    async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<RaftEntry>> {
+    ) -> impl Stream<Item = Result<RaftEntry>> + OptionalSend {
         let (from, to) = bounds(&range);
-        from_entries(self.log.read(from, to))
+        stream::iter(match self.log.take_applied(from, to) {
+            Ok(entries) => entries.into_iter().map(from_entry).collect(),
+            Err(error) => vec![Err(Error::other(error))],
+        })
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<RaftEntry>> {
         let mut entries = Vec::new();
         let mut bytes = 0;
         for index in start..end {
-            let read = self.log.read(index, index + 1).map_err(read_error)?;
+            let read = self.log.read(index, index + 1).map_err(Error::other)?;
             let Some(entry) = read.into_iter().next() else { break };
             bytes += entry.payload.bytes();
             if bytes > READ_BYTES_MAX && !entries.is_empty() {
@@ -116,10 +107,18 @@ impl RaftLogReader<TypeConfig> for LogReader {
         }
         Ok(entries)
     }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote>> {
+        let vote = self.log.hard_state().vote;
+        Ok(vote.map(|vote| {
+            let committed = vote.committed && self.former_leader != Some(vote.node);
+            Vote { committed, ..Vote::new(vote.term, vote.node) }
+        }))
+    }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
-    type LogReader = LogReader;
+    type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>> {
         Ok(LogState {
@@ -128,26 +127,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         })
     }
 
-    async fn get_log_reader(&mut self) -> LogReader {
-        LogReader { log: self.log.clone() }
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &RaftVote) -> Result<()> {
-        let vote = Vote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed };
-        let (done, saved) = oneshot::channel();
-        self.log.save_vote(vote, Box::new(|outcome| drop(done.send(outcome))));
-        wait(saved).await.map_err(|error| StorageIOError::write_vote(&error).into())
-    }
-
-    async fn read_vote(&mut self) -> Result<Option<RaftVote>> {
-        let vote = self.log.hard_state().vote;
-        Ok(vote.map(|vote| {
-            if vote.committed && self.former_leader != Some(vote.node) {
-                RaftVote::new_committed(vote.term, vote.node)
-            } else {
-                RaftVote::new(vote.term, vote.node)
-            }
-        }))
+    async fn save_vote(&mut self, vote: &Vote) -> Result<()> {
+        let vote = entry::Vote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed };
+        durable(|done| self.log.save_vote(vote, done)).await.map_err(Error::other)
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<()> {
@@ -156,34 +142,33 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if !must_sync {
             return Ok(());
         }
-        let (done, saved) = oneshot::channel();
-        self.log.save_committed(Box::new(|outcome| drop(done.send(outcome))));
-        wait(saved).await.map_err(|error| StorageIOError::write_logs(&error).into())
+        durable(|done| self.log.save_committed(done)).await.map_err(Error::other)
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>> {
         Ok(self.log.hard_state().committed.map(from_log_id))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<()>
+    /// Waits for the sync, although openraft could go on. Nothing is then applied or replicated before it is on this disk,
+    /// the WAL's queue stays bounded, and a leader whose disk hangs falls silent.
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<()>
     where
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let entries = entries.into_iter().map(to_entry).collect();
-        self.log.append(entries, Box::new(|outcome| callback.log_io_completed(outcome.map_err(io::Error::other))));
+        durable(|done| self.log.append(entries, done)).await.map_err(Error::other)?;
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<()> {
-        let (done, truncated) = oneshot::channel();
-        self.log.truncate(log_id.index, Box::new(|outcome| drop(done.send(outcome))));
-        wait(truncated).await.map_err(|error| StorageIOError::write_logs(&error).into())
+    async fn truncate_after(&mut self, last: Option<LogId>) -> Result<()> {
+        durable(|done| self.log.truncate(last.next_index(), done)).await.map_err(Error::other)
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<()> {
-        let covered = self.wait_covered(log_id.index).await;
-        covered.map_err(|reason| StorageIOError::write_logs(openraft::AnyError::error(reason)))?;
+        self.wait_covered(log_id.index).await?;
+
         let upto = to_log_id(&log_id);
         if self.log.hard_state().purged.is_some_and(|covered| upto.index <= covered.index) {
             self.log.trim(upto);
@@ -193,28 +178,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             self.log.purge(upto);
             return Ok(());
         }
-        let (done, skipped) = oneshot::channel();
-        self.log.purge_past_end(upto, Box::new(|outcome| drop(done.send(outcome))));
-        wait(skipped).await.map_err(|error| StorageIOError::write_logs(&error).into())
+        durable(|done| self.log.purge_past_end(upto, done)).await.map_err(Error::other)
     }
 }
 
-/// Permanently gives up the leadership of the vote's term. The next leadership needs a new term.
-pub(crate) async fn resign(store: &mut LogStore) -> std::result::Result<(), String> {
-    let Some(vote) = store.read_vote().await.map_err(|error| error.to_string())? else { return Ok(()) };
-    let vote = RaftVote::new(vote.leader_id.term, vote.leader_id.node_id);
-    store.save_vote(&vote).await.map_err(|error| error.to_string())
-}
-
-/// Resets this node's vote. This is safe only in a group that never had another voter.
-pub(crate) async fn reset_vote(store: &mut LogStore) -> std::result::Result<(), String> {
-    store.save_vote(&RaftVote::default()).await.map_err(|error| error.to_string())
-}
-
-/// Waits for the WAL writer's response. The writer responds to every request, so a closed channel means that the WAL
-/// has stopped.
-async fn wait(response: oneshot::Receiver<std::result::Result<(), LogError>>) -> std::result::Result<(), LogError> {
-    response.await.unwrap_or(Err(LogError::Stopped))
+/// Submits a WAL operation and waits until it is on disk. The writer responds to every request, so a closed channel means
+/// that the WAL has stopped.
+pub(crate) async fn durable(submit: impl FnOnce(OnDurable)) -> std::result::Result<(), LogError> {
+    let (done, outcome) = oneshot::channel();
+    submit(Box::new(|outcome| drop(done.send(outcome))));
+    outcome.await.unwrap_or(Err(LogError::Stopped))
 }
 
 /// Converts `range` to a half-open range of indexes.
@@ -246,21 +219,10 @@ pub(crate) fn from_entry(entry: Entry) -> Result<RaftEntry> {
     let payload = match entry.payload {
         Payload::Blank => EntryPayload::Blank,
         Payload::Commands(commands) => EntryPayload::Normal(Commands(commands)),
-        Payload::Membership(bytes) => match decode_membership(&bytes) {
-            Ok(membership) => EntryPayload::Membership(membership),
-            Err(_) => {
-                let error = io::Error::other("the entry's membership cannot be decoded");
-                return Err(StorageIOError::read_log_entry(log_id, &error).into());
-            }
-        },
+        Payload::Membership(bytes) => {
+            let damaged = |_| Error::other(format!("the membership in entry {log_id} cannot be decoded"));
+            EntryPayload::Membership(decode_membership(&bytes).map_err(damaged)?)
+        }
     };
     Ok(RaftEntry { log_id, payload })
-}
-
-fn from_entries(entries: std::result::Result<Vec<Entry>, LogError>) -> Result<Vec<RaftEntry>> {
-    entries.map_err(read_error)?.into_iter().map(from_entry).collect()
-}
-
-fn read_error(error: LogError) -> StorageError<NodeId> {
-    StorageIOError::read_logs(&error).into()
 }

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::testing::{StoreBuilder, Suite};
-use openraft::{BasicNode, CommittedLeaderId, LogId, Membership, StorageError, StoredMembership};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{BasicNode, StorageError};
 use parking_lot::Mutex;
 use pharos_fs::sim::Sim;
 use pharos_model::NodeId;
@@ -57,7 +57,7 @@ struct Builder {
 }
 
 impl StoreBuilder<TypeConfig, LogStore, RaftStateMachineAdapter> for Builder {
-    async fn build(&self) -> Result<((), LogStore, RaftStateMachineAdapter), StorageError<NodeId>> {
+    async fn build(&self) -> Result<((), LogStore, RaftStateMachineAdapter), StorageError<TypeConfig>> {
         let group = GroupId(self.next.fetch_add(1, Ordering::Relaxed));
         let port = Arc::new(Recorder::default());
         let machine = StateMachineDriver::new(port, None, self.metrics.raft.clone(), Arc::new(ManualClock::default()));
@@ -65,8 +65,8 @@ impl StoreBuilder<TypeConfig, LogStore, RaftStateMachineAdapter> for Builder {
     }
 }
 
-#[test]
-fn the_storage_suite_of_the_library_passes() {
+#[tokio::test]
+async fn the_storage_suite_of_the_library_passes() {
     let metrics = Metrics::register(&Registry::new()).unwrap();
     let options = LogOptions {
         segment_bytes: 64 << 10,
@@ -78,19 +78,23 @@ fn the_storage_suite_of_the_library_passes() {
     let clock = Arc::new(ManualClock::default());
     let log = Log::open(Arc::new(Sim::new()), "/log".as_ref(), options, clock, metrics.log.clone()).unwrap().0;
     let builder = Builder { log: Arc::new(log), next: AtomicU32::new(0), metrics };
-    Suite::test_all(builder).unwrap();
+    Suite::test_all(builder).await.unwrap();
 }
 
-fn any_log_id() -> impl Strategy<Value = LogId<NodeId>> {
-    any::<(u64, u64, u64)>()
-        .prop_map(|(term, node, index)| LogId::new(CommittedLeaderId::new(term, NodeId(node)), index))
+fn any_log_id() -> impl Strategy<Value = LogId> {
+    any::<(u64, u64, u64)>().prop_map(|(term, node, index)| LogId::new(LeaderId { term, node_id: NodeId(node) }, index))
 }
 
-fn any_membership() -> impl Strategy<Value = Membership<NodeId, BasicNode>> {
+fn any_membership() -> impl Strategy<Value = Membership> {
     let voters = prop::collection::btree_set((0..9u64).prop_map(NodeId), 0..4);
     let nodes =
         prop::collection::btree_map((0..9u64).prop_map(NodeId), "[a-z.:0-9é]{0,12}".prop_map(BasicNode::new), 0..6);
-    (prop::collection::vec(voters, 0..3), nodes).prop_map(|(configs, nodes)| Membership::new(configs, nodes))
+    (prop::collection::vec(voters, 0..3), nodes).prop_map(|(configs, mut nodes)| {
+        for voter in configs.iter().flatten() {
+            nodes.entry(*voter).or_default();
+        }
+        Membership::new(configs, nodes).unwrap()
+    })
 }
 
 proptest! {

@@ -4,20 +4,17 @@
 //! an elected leader appends. Decoded commands are zero-copy slices of the received bytes.
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use pharos_model::NodeId;
 use pharos_model::binary::{Malformed, Reader, put_len32, put_u64, require};
 use pharos_wal::entry::{self, GroupId};
 use pharos_wal::payload;
 
-use super::TypeConfig;
 use super::codec::{AppliedState, from_log_id, option_id, put_option_id, to_log_id};
 use super::store::{from_entry, to_entry};
+use super::{LogId, TypeConfig, Vote};
 
-type LogId = openraft::LogId<NodeId>;
-type Vote = openraft::Vote<NodeId>;
 type AppendRequest = AppendEntriesRequest<TypeConfig>;
-type AppendResponse = AppendEntriesResponse<NodeId>;
 
 /// Format version of all messages in this module.
 const VERSION: u8 = 1;
@@ -26,6 +23,27 @@ const SUCCESS: u8 = 0;
 const PARTIAL: u8 = 1;
 const CONFLICT: u8 = 2;
 const HIGHER_VOTE: u8 = 3;
+
+/// A member's response to an append.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AppendResponse {
+    Success,
+    /// The member has the entries only up to this one.
+    PartialSuccess(Option<LogId>),
+    /// The member lacks the entry that precedes the append.
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
 
 /// The vote of a replica and the end of its Raft log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -110,22 +128,22 @@ pub(super) fn decode_append_response(bytes: &[u8]) -> Result<AppendResponse, Mal
     reader.end().map(|()| response)
 }
 
-pub(super) fn encode_vote(group: GroupId, request: &VoteRequest<NodeId>) -> Bytes {
+pub(super) fn encode_vote(group: GroupId, request: &VoteRequest<TypeConfig>) -> Bytes {
     let mut out = head(group, 48);
     put_vote(&mut out, &request.vote);
     put_option_id(&mut out, request.last_log_id);
     Bytes::from(out)
 }
 
-pub(crate) fn decode_vote(bytes: &[u8]) -> Result<(GroupId, VoteRequest<NodeId>), Malformed> {
+pub(crate) fn decode_vote(bytes: &[u8]) -> Result<(GroupId, VoteRequest<TypeConfig>), Malformed> {
     let mut reader = Reader::new(bytes);
     let group = read_head(&mut reader)?;
-    let request = VoteRequest { vote: read_vote(&mut reader)?, last_log_id: option_id(&mut reader)? };
+    let request = VoteRequest::<TypeConfig>::new(read_vote(&mut reader)?, option_id(&mut reader)?);
     reader.end()?;
     require(!request.vote.committed, "vote").map(|()| (group, request))
 }
 
-pub(crate) fn encode_vote_response(response: &VoteResponse<NodeId>) -> Bytes {
+pub(crate) fn encode_vote_response(response: &VoteResponse<TypeConfig>) -> Bytes {
     let mut out = vec![VERSION];
     put_vote(&mut out, &response.vote);
     out.push(u8::from(response.vote_granted));
@@ -133,7 +151,7 @@ pub(crate) fn encode_vote_response(response: &VoteResponse<NodeId>) -> Bytes {
     Bytes::from(out)
 }
 
-pub(super) fn decode_vote_response(bytes: &[u8]) -> Result<VoteResponse<NodeId>, Malformed> {
+pub(super) fn decode_vote_response(bytes: &[u8]) -> Result<VoteResponse<TypeConfig>, Malformed> {
     let mut reader = Reader::new(bytes);
     version(&mut reader)?;
     let vote = read_vote(&mut reader)?;
@@ -145,10 +163,10 @@ pub(super) fn decode_vote_response(bytes: &[u8]) -> Result<VoteResponse<NodeId>,
 /// Encodes a request for the state of a replica. It is a request for a vote in term 0, in which no election is held, so
 /// every release refuses the vote and responds with its own vote and the end of its Raft log.
 pub(crate) fn encode_state_request(group: GroupId, node: NodeId) -> Bytes {
-    encode_vote(group, &VoteRequest { vote: Vote::new(0, node), last_log_id: None })
+    encode_vote(group, &VoteRequest::new(Vote::new(0, node), None))
 }
 
-pub(crate) fn is_state_request(request: &VoteRequest<NodeId>) -> bool {
+pub(crate) fn is_state_request(request: &VoteRequest<TypeConfig>) -> bool {
     request.vote.leader_id.term == 0
 }
 

@@ -262,8 +262,8 @@ impl Group {
             return;
         }
         let learners: BTreeSet<NodeId> = config.learners.difference(voters).copied().collect();
-        // As in openraft: go directly to the requested voters if they are one of the joint sets, and otherwise to a
-        // joint configuration of the newest set and the requested one.
+        // Go directly to the requested voters if they are one of the joint sets, and otherwise to a joint configuration
+        // of the newest set and the requested one. Openraft skips that where it can, which leaves fewer states.
         let uniform = config.old.as_ref().is_some_and(|old| voters == old || *voters == config.voters);
         self.configure(voters.clone(), (!uniform).then_some(config.voters), learners);
     }

@@ -35,7 +35,8 @@ impl Scene {
 
     /// Starts a cluster in which `others` can be slowed down in addition to the link of the sick node.
     async fn with_links(partitions: u16, others: Vec<SlowLink>) -> Self {
-        let simulated = Running::with_seed(1);
+        let seed = std::env::var("PHAROS_SIM_SEED").map_or(1, |seed| seed.parse().unwrap());
+        let simulated = Running::with_seed(seed);
         let link = SlowLink { address: address(SICK), ..SlowLink::default() };
         let shared = link.clone();
         let clock = Arc::new(PausedClock::new());

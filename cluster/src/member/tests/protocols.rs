@@ -1,9 +1,9 @@
 //! Tests of rolling upgrades.
 
 use pharos_rpc::protocol::PROTOCOL;
-use pharos_watch::Latest;
 
 use super::*;
+use crate::raft::Peek;
 
 const OLD: Versions = Versions { oldest: 1, newest: 1 };
 
@@ -14,7 +14,7 @@ impl TestCluster {
             let mut report = String::new();
             for port in ports {
                 let member = &self.members[port];
-                let raft = member.node().meta_group().raft().metrics().latest();
+                let raft = member.node().meta_group().raft().metrics().peek(Clone::clone);
                 let status = member.status().await;
                 report += &format!("node {port} speaks {}: {raft:?}\n{status:?}\n", member.node().protocol());
             }

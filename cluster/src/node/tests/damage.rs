@@ -40,6 +40,36 @@ async fn the_checkpoint_before_a_damaged_one_and_the_log_have_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_lost_the_votes_of_its_last_starts_leads_in_a_later_term_than_its_data() {
+    for restarts in [1, 2] {
+        let sim = Sim::new();
+        for _ in 0..restarts {
+            stop(start(&sim).await).await;
+        }
+        let running = start(&sim).await;
+        running.propose(0, "before").await.unwrap();
+        running.node.partition(PartitionId(0)).checkpoint().await.unwrap();
+        let term = running.node.partition(PartitionId(0)).term();
+        stop(running).await;
+
+        // Each election writes two votes.
+        let path = segment::path(Path::new("/node/log"), 1);
+        let mut bytes = sim.content(&path).unwrap();
+        let records = segment::scan(&bytes, 1, segment::SegmentPosition::Last).records;
+        let votes = records.iter().filter(|(_, record)| record.group == GroupId(1) && record.kind == Kind::Vote);
+        let lost: Vec<usize> = votes.map(|(at, _)| *at as usize).rev().take(2 * restarts).collect();
+        lost.into_iter().for_each(|at| bytes[at + 30] ^= 1);
+        sim.put(&path, bytes);
+
+        let again = start(&sim).await;
+        assert!(again.node.partition(PartitionId(0)).term() > term);
+        again.propose(0, "after").await.unwrap();
+        stop(again).await;
+        assert_eq!(start(&sim.kill()).await.commands(0), ["before", "after"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metadata_whose_newest_checkpoint_is_damaged_or_unreadable_is_whole() {
     let (sim, _) = checkpointed_twice().await;
     let damages: [fn(&Sim); 3] = [

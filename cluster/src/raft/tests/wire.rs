@@ -1,27 +1,27 @@
 //! Tests of the wire format: round trips, a fixture, and decoding of arbitrary bytes.
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
-use openraft::{EntryPayload, Vote};
+use openraft::EntryPayload;
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
 use super::super::wire::*;
 use super::*;
 
-fn any_vote() -> impl Strategy<Value = Vote<NodeId>> {
+fn any_vote() -> impl Strategy<Value = Vote> {
     any::<(u64, u64, bool)>().prop_map(|(term, node, committed)| {
         if committed { Vote::new_committed(term, NodeId(node)) } else { Vote::new(term, NodeId(node)) }
     })
 }
 
-fn any_elected() -> impl Strategy<Value = Vote<NodeId>> {
+fn any_elected() -> impl Strategy<Value = Vote> {
     any::<(u64, u64)>().prop_map(|(term, node)| Vote::new_committed(term, NodeId(node)))
 }
 
-fn any_position() -> impl Strategy<Value = LogId<NodeId>> {
+fn any_position() -> impl Strategy<Value = LogId> {
     (any::<(u64, u64)>(), 0..u64::MAX / 2)
-        .prop_map(|((term, node), index)| LogId::new(CommittedLeaderId::new(term, NodeId(node)), index))
+        .prop_map(|((term, node), index)| LogId::new(LeaderId { term, node_id: NodeId(node) }, index))
 }
 
-fn any_payload() -> impl Strategy<Value = EntryPayload<TypeConfig>> {
+fn any_payload() -> impl Strategy<Value = EntryPayload<Commands, Membership>> {
     let bytes = prop::collection::vec(any::<u8>(), 0..50).prop_map(Bytes::from);
     prop_oneof![
         Just(EntryPayload::Blank),
@@ -37,7 +37,7 @@ fn any_append() -> impl Strategy<Value = AppendEntriesRequest<TypeConfig>> {
     (any_elected(), ids, entries).prop_map(|(vote, (prev_log_id, leader_commit), entries)| {
         let first = prev_log_id.map_or(0, |prev| prev.index + 1);
         let entry = |(index, ((term, node), payload))| openraft::Entry {
-            log_id: LogId::new(CommittedLeaderId::new(term, NodeId(node)), index),
+            log_id: LogId::new(LeaderId { term, node_id: NodeId(node) }, index),
             payload,
         };
         AppendEntriesRequest { vote, prev_log_id, leader_commit, entries: (first..).zip(entries).map(entry).collect() }
@@ -65,16 +65,16 @@ proptest! {
         membership in any_membership(),
     ) {
         let group = GroupId(group);
-        let request = VoteRequest { vote: Vote::new(term, NodeId(node)), last_log_id: id };
+        let request = VoteRequest::new(Vote::new(term, NodeId(node)), id);
         prop_assert_eq!(decode_vote(&encode_vote(group, &request)), Ok((group, request)));
         let response = VoteResponse { vote, vote_granted, last_log_id: id };
         prop_assert_eq!(decode_vote_response(&encode_vote_response(&response)), Ok(response));
         prop_assert_eq!(decode_vote_alone(&encode_snapshot_response(&vote)), Ok(vote));
         for response in [
-            AppendEntriesResponse::Success,
-            AppendEntriesResponse::PartialSuccess(id),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(vote),
+            AppendResponse::Success,
+            AppendResponse::PartialSuccess(id),
+            AppendResponse::Conflict,
+            AppendResponse::HigherVote(vote),
         ] {
             prop_assert_eq!(decode_append_response(&encode_append_response(&response)), Ok(response));
         }
@@ -108,12 +108,12 @@ proptest! {
 
 #[test]
 fn invalid_append_and_vote_requests_are_rejected() {
-    let append = |vote: Vote<NodeId>, index: u64| AppendEntriesRequest::<TypeConfig> {
+    let append = |vote: Vote, index: u64| AppendEntriesRequest::<TypeConfig> {
         vote,
         prev_log_id: None,
         leader_commit: None,
         entries: vec![openraft::Entry {
-            log_id: LogId::new(CommittedLeaderId::new(1, NodeId(1)), index),
+            log_id: LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, index),
             payload: EntryPayload::Blank,
         }],
     };
@@ -121,7 +121,7 @@ fn invalid_append_and_vote_requests_are_rejected() {
     assert!(reads(append(Vote::new_committed(1, NodeId(1)), 0)));
     assert!(!reads(append(Vote::new_committed(1, NodeId(1)), 1)), "a gap before the first entry");
     assert!(!reads(append(Vote::new(1, NodeId(1)), 0)), "nobody has elected it");
-    let elected = VoteRequest { vote: Vote::new_committed(1, NodeId(1)), last_log_id: None };
+    let elected = VoteRequest::new(Vote::new_committed(1, NodeId(1)), None);
     assert_eq!(decode_vote(&encode_vote(GroupId(1), &elected)).ok(), None, "it is elected already");
 }
 
@@ -129,10 +129,10 @@ fn invalid_append_and_vote_requests_are_rejected() {
 fn an_append_has_the_bytes_it_had() {
     let request = AppendEntriesRequest::<TypeConfig> {
         vote: Vote::new_committed(2, NodeId(3)),
-        prev_log_id: Some(LogId::new(CommittedLeaderId::new(1, NodeId(4)), 5)),
+        prev_log_id: Some(LogId::new(LeaderId { term: 1, node_id: NodeId(4) }, 5)),
         leader_commit: None,
         entries: vec![openraft::Entry {
-            log_id: LogId::new(CommittedLeaderId::new(2, NodeId(3)), 6),
+            log_id: LogId::new(LeaderId { term: 2, node_id: NodeId(3) }, 6),
             payload: EntryPayload::Normal(Commands(vec![Bytes::from("ab")])),
         }],
     };

@@ -63,7 +63,7 @@ async fn a_resting_follower_does_not_vote_against_a_leader_that_it_hears() {
     let cluster = resting_cluster().await;
     let before = cluster.group(NODES[1], 0).status();
     cluster.network.cut(NODES[0], NODES[2]);
-    cluster.group(NODES[2], 0).raft().trigger().elect().await.unwrap();
+    cluster.group(NODES[2], 0).raft().trigger().elect(false).await.unwrap();
     sleep(TIMES.election_max * 4).await;
     assert_eq!(cluster.group(NODES[1], 0).status(), before);
     cluster.stop().await;

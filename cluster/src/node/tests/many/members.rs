@@ -101,7 +101,7 @@ async fn membership_changes_are_exclusive_and_fail_without_a_quorum() {
         let group = cluster.group(NodeId(1), 0);
         tokio::spawn(async move { group.change_voters(set([1, 2].map(NodeId)), RemovedVoters::AsLearner).await })
     };
-    eventually(async || cluster.group(NodeId(1), 0).status().voters.len() == 2).await;
+    eventually(async || cluster.group(NodeId(1), 0).status().voters == [set([1, 2].map(NodeId))]).await;
     assert_eq!(cluster.group(NodeId(1), 0).remove(NodeId(3)).await, Err(MembershipError::InProgress));
     let first = first.await.unwrap();
     assert!(matches!(first, Err(MembershipError::Unconfirmed { .. })), "{first:?}");

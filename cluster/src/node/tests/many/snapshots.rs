@@ -109,6 +109,19 @@ async fn power_loss_while_a_copy_is_taken_in_leaves_a_replica_that_opens() {
     cluster.stop().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_append_in_flight_does_not_keep_the_leader_from_purging_its_log() {
+    let _running = crate::determinism::Running::with_seed(1);
+    let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
+    let started = tokio::time::Instant::now();
+    let expected = leave_behind(&cluster, NodeId(3), true).await;
+    assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
+
+    cluster.network.heal();
+    cluster.wait_for_commands(NodeId(3), 0, &expected).await;
+    cluster.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fresh_replica_begins_with_a_copy() {
     let mut cluster = TestCluster::of(&[1, 2].map(NodeId), 1).await;

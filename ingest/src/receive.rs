@@ -30,7 +30,7 @@ mod tenant_rules;
 pub(crate) use decode::INLINE_BODY_BYTES_MAX;
 pub use decode::{Decode, DecodeOptions};
 pub use decoder::{Decoded, Decoder, Scratch};
-pub use delays::DelaysByTenant;
+pub use delays::{DelaysByTenant, PushDelay};
 pub use histogram::RequestHistogram;
 pub use labels::SeriesError;
 pub use limits::RequestLimits;

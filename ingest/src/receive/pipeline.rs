@@ -5,30 +5,28 @@
 
 mod ha;
 mod labelled;
+mod permit;
 
 use std::fmt;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sink, WriteRequest};
-use pharos_model::{Clock, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Clock, TimestampMs};
 use pharos_overload::Permits;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
+pub(crate) use self::permit::RequestPermit;
 use super::decoder::{Decoded, Decoder, SampleOrigins, Scratch};
-use super::delays::{DelaysByTenant, PushDelays, WAIT_NOTED_FROM};
-use super::in_flight::{Gate, Place};
+use super::delays::PushDelays;
+use super::in_flight::Gate;
 use super::limits::RequestLimits;
-use super::rejections::{INVALID_LABELS, RefusalObserver, RefusedSamples, Rejections};
+use super::rejections::{INVALID_LABELS, Rejections};
 use super::response::Total;
 use super::senders::{SampleTimes, Senders};
-use super::{
-    Decode, MetadataStore, Metrics, RequestMemory, SourceRules, SubmittedSamples, TenantRules, WriteError, WriteSummary,
-};
+use super::{Decode, MetadataStore, Metrics, RequestMemory, SourceRules, WriteError, WriteSummary};
 use crate::compression::BodyLimits;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
@@ -43,8 +41,6 @@ const SCRATCH_BYTES_MAX: usize = 4 << 20;
 /// The number of long requests per core that are decoded at once. It bounds the temporary memory of decoding, which is
 /// not charged to the budget.
 const DECODERS_PER_CORE: usize = 2;
-/// An upload that takes longer gives up its place among the requests in flight until its body has arrived.
-const UPLOAD_IN_PLACE_MAX: Duration = Duration::from_secs(1);
 /// The length of a cache generation. A series that is not written for one to two generations is evicted, and its next
 /// sample is appended by labels.
 const CACHE_GENERATION: Duration = Duration::from_secs(15 * 60);
@@ -162,17 +158,6 @@ impl Receiver {
         self.gate.throttle(permits)
     }
 
-    /// Notes that this node has kept a push waiting for `waited`, or has told its sender to retry for lack of capacity.
-    pub fn note_delay(&self, tenant: &TenantId, waited: Duration) {
-        let now_ms = self.clock.now_ms();
-        self.delays.note(tenant, TimeRange::new(now_ms - waited.as_millis() as TimestampMs, now_ms));
-    }
-
-    /// Returns the delays since the last call.
-    pub fn take_delays(&self) -> DelaysByTenant {
-        self.delays.take()
-    }
-
     /// Returns the maximum accepted body size on the wire, in bytes.
     pub fn body_bytes_max(&self) -> usize {
         self.body_limits().compressed_bytes_max
@@ -180,33 +165,6 @@ impl Receiver {
 
     pub(crate) fn body_limits(&self) -> BodyLimits {
         self.decoder.body_limits()
-    }
-
-    /// Admits a request. If too many are in flight, it waits a few seconds for others to finish.
-    pub(crate) async fn permit(self: &Arc<Self>, tenant: &TenantId) -> Result<RequestPermit, WriteError> {
-        let place = self.place(tenant).await?;
-        self.metrics.in_flight.inc();
-        Ok(RequestPermit {
-            receiver: self.clone(),
-            memory: RequestMemory::default(),
-            submitted: SubmittedSamples::default(),
-            rules: TenantRules::default(),
-            refusals: RefusalObserver::default(),
-            tenant: tenant.clone(),
-            admitted: Instant::now(),
-            place: Some(place),
-        })
-    }
-
-    async fn place(&self, tenant: &TenantId) -> Result<Place, WriteError> {
-        let arrived = Instant::now();
-        let place = self.gate.enter(tenant).await;
-
-        let waited = arrived.elapsed();
-        if place.is_err() || waited >= WAIT_NOTED_FROM {
-            self.note_delay(tenant, waited);
-        }
-        place.inspect_err(|error| self.count_refused(error))
     }
 
     /// Counts a request that was rejected as a whole.
@@ -459,65 +417,5 @@ async fn defer<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> 
 impl fmt::Debug for Receiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Receiver").field("sink", &self.sink).field("cached_series", &self.cache.len()).finish()
-    }
-}
-
-/// The permit of an admitted request. The request counts as in flight until the permit is dropped.
-#[derive(Debug)]
-pub(crate) struct RequestPermit {
-    receiver: Arc<Receiver>,
-    pub(crate) memory: RequestMemory,
-    pub(crate) submitted: SubmittedSamples,
-    pub(crate) rules: TenantRules,
-    pub(crate) refusals: RefusalObserver,
-    pub(crate) tenant: TenantId,
-    admitted: Instant,
-    /// `None` during a slow upload.
-    place: Option<Place>,
-}
-
-impl RequestPermit {
-    pub(crate) fn receiver(&self) -> &Receiver {
-        &self.receiver
-    }
-
-    /// Waits for the body. A slow client keeps no other request waiting, and needs a second turn instead.
-    pub(crate) async fn upload<T>(&mut self, body: impl Future<Output = T>) -> Result<T, WriteError> {
-        let mut body = pin!(body);
-        if let Ok(body) = tokio::time::timeout(UPLOAD_IN_PLACE_MAX, &mut body).await {
-            return Ok(body);
-        }
-
-        drop(self.place.take());
-        let body = body.await;
-        self.place = Some(self.receiver.place(&self.tenant).await?);
-        Ok(body)
-    }
-
-    /// Counts samples that were rejected permanently, and tells the observer.
-    pub(crate) fn report_refused(&self, reason: &'static str, refused: RefusedSamples) {
-        self.receiver.metrics.refused.with_label_values(&[reason]).inc_by(refused.count as u64);
-        self.refusals.notify(reason, refused);
-    }
-
-    /// Stores a request part by part, and returns it together with the totals for its samples. An error applies to the
-    /// whole request and is counted in the metrics.
-    pub(crate) async fn write<D: Decode + Send + 'static>(&self, request: D) -> Result<(D, Total), WriteError> {
-        let written = self.receiver.write(self, request).await;
-        written.inspect_err(|error| self.record_failure(error))
-    }
-
-    /// Records an error that applies to the whole request.
-    pub(crate) fn record_failure(&self, error: &WriteError) {
-        self.receiver.count_refused(error);
-        if matches!(error, WriteError::NoMemory | WriteError::Append(AppendError::Overloaded { .. })) {
-            self.receiver.note_delay(&self.tenant, self.admitted.elapsed());
-        }
-    }
-}
-
-impl Drop for RequestPermit {
-    fn drop(&mut self) {
-        self.receiver.metrics.in_flight.dec();
     }
 }

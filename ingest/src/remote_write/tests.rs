@@ -427,9 +427,11 @@ async fn a_store_without_room_makes_the_sender_come_again() {
         (AppendError::TooManyTenants { max: 3 }, 1),
     ] {
         let bench = Bench::new();
+        let is_delay = matches!(error, AppendError::Overloaded { .. });
         bench.store.0.lock().fail = Some(error);
         let error = bench.send(&request(vec![series(&[("__name__", "a")], &[(1, 1.0)])])).await.unwrap_err();
         assert_eq!((error.status().as_u16(), error.retry_after()), (503, Some(Duration::from_secs(seconds))));
+        assert_eq!(bench.receiver.take_delays().len(), usize::from(is_delay), "{error}");
     }
     let bench = Bench::with(|config| config.requests_in_flight_max = 0);
     let error = bench.send(&request(vec![])).await.unwrap_err();
@@ -678,7 +680,7 @@ async fn a_push_that_waits_for_seconds_or_in_vain_is_noted_as_delayed() {
     let tenant = TenantId::anonymous();
     let admit = || Admission::in_turn(&bench.receiver, &tenant, RequestHeaders::default());
 
-    for (busy_seconds, delayed_ms) in [(1, None), (3, Some(3_000)), (60, Some(5_000))] {
+    for (busy_seconds, expected) in [(1, None), (3, Some((3_000, false))), (60, Some((5_000, true)))] {
         let first = admit().await.unwrap();
         let finish = async {
             tokio::time::sleep(Duration::from_secs(busy_seconds)).await;
@@ -687,6 +689,6 @@ async fn a_push_that_waits_for_seconds_or_in_vain_is_noted_as_delayed() {
         drop(tokio::join!(admit(), finish));
 
         let delay = bench.receiver.take_delays().remove(&Some(tenant.clone()));
-        assert_eq!(delay.map(|period| period.end_ms - period.start_ms), delayed_ms);
+        assert_eq!(delay.map(|it| (it.period.end_ms - it.period.start_ms, it.has_refusals)), expected);
     }
 }

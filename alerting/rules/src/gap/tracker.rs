@@ -90,9 +90,9 @@ impl GapTracker {
         self.starvations.record(targets, now);
     }
 
-    pub fn record_delay(&mut self, delay: Delay, now: TimestampMs) {
+    pub fn record_delays(&mut self, delays: impl IntoIterator<Item = Delay>, now: TimestampMs) {
         self.delays.tidy(now);
-        self.delays.record(delay, now);
+        delays.into_iter().for_each(|delay| self.delays.record(delay, now));
     }
 
     /// Returns the number of delays after which senders may still be catching up.

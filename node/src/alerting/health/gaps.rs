@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use pharos_fs::{FileSystem, read_all, replace};
-use pharos_ingest::receive::DelaysByTenant;
+use pharos_ingest::receive::{DelaysByTenant, PushDelay};
 use pharos_model::{Layout, TenantId, TimestampMs};
 use pharos_replica::off_thread;
 use pharos_rules::gap::{Cause, Delay, Gap, GapTracker, StarvedTarget};
@@ -86,16 +86,17 @@ impl Node {
         self.gaps.tracker.lock().record_starved(targets, self.clock.now_ms());
     }
 
-    /// Tells the rules that these pushes are late, and keeps the time from counting against their sources.
+    /// Tells the rules that these pushes are late. A time with refusals does not count against their sources either.
     pub(super) fn record_delays(&self, delays: DelaysByTenant) {
-        let now = self.clock.now_ms();
-        for (tenant, period) in delays {
-            tenant.iter().for_each(|tenant| self.sources().note_overload(tenant));
+        let refused = delays.iter().filter(|(_, delay)| delay.has_refusals).filter_map(|(tenant, _)| tenant.as_ref());
+        refused.for_each(|tenant| self.sources().note_overload(tenant));
 
-            let tenant = tenant.map(|tenant| tenant.as_str().to_owned());
-            let delay = Delay { tenant, from_ms: period.start_ms, to_ms: period.end_ms };
-            self.gaps.tracker.lock().record_delay(delay, now);
-        }
+        let delays = delays.into_iter().map(|(tenant, PushDelay { period, .. })| Delay {
+            tenant: tenant.map(|tenant| tenant.as_str().to_owned()),
+            from_ms: period.start_ms,
+            to_ms: period.end_ms,
+        });
+        self.gaps.tracker.lock().record_delays(delays, self.clock.now_ms());
     }
 
     /// Returns the recent gaps in the samples of a tenant.

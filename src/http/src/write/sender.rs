@@ -44,7 +44,7 @@ impl Sender {
 
     pub(crate) fn record_body_error(&self, error: &BodyError) {
         if matches!(error, BodyError::Full { .. }) {
-            self.app.receiver.note_delay(&self.tenant, Duration::ZERO);
+            self.app.receiver.note_refusal(&self.tenant, Duration::ZERO);
         }
 
         match error {

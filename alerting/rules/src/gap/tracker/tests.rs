@@ -167,7 +167,7 @@ fn a_failure_is_open_while_it_is_reported() {
 #[test]
 fn a_peer_learns_of_delayed_pushes_for_their_tenant_and_saves_none() {
     let mut tracker = GapTracker::default();
-    tracker.record_delay(Delay { tenant: Some("a".to_owned()), from_ms: 10_000, to_ms: 40_000 }, 41_000);
+    tracker.record_delays([Delay { tenant: Some("a".to_owned()), from_ms: 10_000, to_ms: 40_000 }], 41_000);
     let mut peer = observed(GapTracker::default(), 0..43, |_| true);
     peer.merge(&tracker.shared(42_000), 42_000);
 

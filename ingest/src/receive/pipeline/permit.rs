@@ -1,0 +1,126 @@
+//! Admits requests, and notes those that had to wait or were refused.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_append::AppendError;
+use pharos_model::{TenantId, TimeRange, TimestampMs};
+use tokio::time::Instant;
+
+use super::Receiver;
+use crate::receive::delays::{DelaysByTenant, PushDelay, WAIT_NOTED_FROM};
+use crate::receive::in_flight::Place;
+use crate::receive::response::Total;
+use crate::receive::{
+    Decode, RefusalObserver, RefusedSamples, RequestMemory, SubmittedSamples, TenantRules, WriteError,
+};
+
+/// An upload that takes longer gives up its place among the requests in flight until its body has arrived.
+const UPLOAD_IN_PLACE_MAX: Duration = Duration::from_secs(1);
+
+impl Receiver {
+    /// Admits a request. If too many are in flight, it waits a few seconds for others to finish.
+    pub(crate) async fn permit(self: &Arc<Self>, tenant: &TenantId) -> Result<RequestPermit, WriteError> {
+        let place = self.place(tenant).await?;
+        self.metrics.in_flight.inc();
+        Ok(RequestPermit {
+            receiver: self.clone(),
+            memory: RequestMemory::default(),
+            submitted: SubmittedSamples::default(),
+            rules: TenantRules::default(),
+            refusals: RefusalObserver::default(),
+            tenant: tenant.clone(),
+            admitted: Instant::now(),
+            place: Some(place),
+        })
+    }
+
+    async fn place(&self, tenant: &TenantId) -> Result<Place, WriteError> {
+        let arrived = Instant::now();
+        let place = self.gate.enter(tenant).await;
+
+        let waited = arrived.elapsed();
+        if place.is_err() {
+            self.note_refusal(tenant, waited);
+        } else if waited >= WAIT_NOTED_FROM {
+            self.delays.note(tenant, PushDelay { period: self.period_until_now(waited), has_refusals: false });
+        }
+        place.inspect_err(|error| self.count_refused(error))
+    }
+
+    /// Notes that this node tells a sender to retry for lack of capacity, after its push has `waited`.
+    pub fn note_refusal(&self, tenant: &TenantId, waited: Duration) {
+        self.delays.note(tenant, PushDelay { period: self.period_until_now(waited), has_refusals: true });
+    }
+
+    fn period_until_now(&self, length: Duration) -> TimeRange {
+        let now_ms = self.clock.now_ms();
+        TimeRange::new(now_ms - length.as_millis() as TimestampMs, now_ms)
+    }
+
+    /// Returns the delays since the last call.
+    pub fn take_delays(&self) -> DelaysByTenant {
+        self.delays.take()
+    }
+}
+
+/// The permit of an admitted request. The request counts as in flight until the permit is dropped.
+#[derive(Debug)]
+pub(crate) struct RequestPermit {
+    receiver: Arc<Receiver>,
+    pub(crate) memory: RequestMemory,
+    pub(crate) submitted: SubmittedSamples,
+    pub(crate) rules: TenantRules,
+    pub(crate) refusals: RefusalObserver,
+    pub(crate) tenant: TenantId,
+    admitted: Instant,
+    /// `None` during a slow upload.
+    place: Option<Place>,
+}
+
+impl RequestPermit {
+    pub(crate) fn receiver(&self) -> &Receiver {
+        &self.receiver
+    }
+
+    /// Waits for the body. A slow client keeps no other request waiting, and needs a second turn instead.
+    pub(crate) async fn upload<T>(&mut self, body: impl Future<Output = T>) -> Result<T, WriteError> {
+        let mut body = pin!(body);
+        if let Ok(body) = tokio::time::timeout(UPLOAD_IN_PLACE_MAX, &mut body).await {
+            return Ok(body);
+        }
+
+        drop(self.place.take());
+        let body = body.await;
+        self.place = Some(self.receiver.place(&self.tenant).await?);
+        Ok(body)
+    }
+
+    /// Counts samples that were rejected permanently, and tells the observer.
+    pub(crate) fn report_refused(&self, reason: &'static str, refused: RefusedSamples) {
+        self.receiver.metrics.refused.with_label_values(&[reason]).inc_by(refused.count as u64);
+        self.refusals.notify(reason, refused);
+    }
+
+    /// Stores a request part by part, and returns it together with the totals for its samples. An error applies to the
+    /// whole request and is counted in the metrics.
+    pub(crate) async fn write<D: Decode + Send + 'static>(&self, request: D) -> Result<(D, Total), WriteError> {
+        let written = self.receiver.write(self, request).await;
+        written.inspect_err(|error| self.record_failure(error))
+    }
+
+    /// Records an error that applies to the whole request.
+    pub(crate) fn record_failure(&self, error: &WriteError) {
+        self.receiver.count_refused(error);
+        if matches!(error, WriteError::NoMemory | WriteError::Append(AppendError::Overloaded { .. })) {
+            self.receiver.note_refusal(&self.tenant, self.admitted.elapsed());
+        }
+    }
+}
+
+impl Drop for RequestPermit {
+    fn drop(&mut self) {
+        self.receiver.metrics.in_flight.dec();
+    }
+}

@@ -56,8 +56,8 @@ pub struct Gap {
     pub to_ms: TimestampMs,
     /// Whether its cause is known to last. A query that succeeds meanwhile reads only partitions that work.
     pub is_open: bool,
-    /// When the quorum was last lost for [`LASTING_MS`] again, if the gap has moments of contact before that. For
-    /// delayed pushes, it is the first delay, which may follow an outage.
+    /// When the last fault of the gap began: the delays that may follow an outage, or a loss of the quorum for
+    /// [`LASTING_MS`] after a moment of contact.
     #[serde(skip)]
     pub last_onset_ms: Option<TimestampMs>,
 }
@@ -140,6 +140,13 @@ impl Gap {
         matches!(self.cause, Cause::DelayedPushes { .. })
     }
 
+    /// Returns whether writes have kept failing, or pushes have been delayed, for longer than any hold. Such a fault can
+    /// last for hours, and any series that ended meanwhile would hold its rules as long.
+    pub(crate) fn is_chronic(&self, at: TimestampMs) -> bool {
+        let goes_on = self.is_delay() || self.cause == Cause::FailedWrites && self.is_open;
+        goes_on && at > self.last_onset_ms.unwrap_or(self.from_ms) + HOLD_MAX_MS
+    }
+
     /// Returns whether an evaluation at `at` draws no conclusion if its series cannot be checked.
     pub(crate) fn holds_unchecked(&self, at: TimestampMs) -> bool {
         self.is_lasting() && !self.is_open && (self.from_ms..=self.to_ms + UNCHECKED_MS).contains(&at)
@@ -154,9 +161,8 @@ impl Gap {
 
         let end_ms = input.window(at).end_ms.saturating_sub(input.lag_ms);
         let is_recent = end_ms > self.from_ms && at <= self.to_ms + CATCH_UP_MS;
-        // One full disk can fail writes for hours, and any series that ended meanwhile would hold its rules as long.
-        let is_chronic = self.cause == Cause::FailedWrites && self.is_open && at > self.from_ms + HOLD_MAX_MS;
-        (self.is_lasting() && is_recent && !is_chronic).then(|| TimeRange::new(self.from_ms - CATCH_UP_MS, end_ms))
+        (self.is_lasting() && is_recent && !self.is_chronic(at))
+            .then(|| TimeRange::new(self.from_ms - CATCH_UP_MS, end_ms))
     }
 
     /// Like [`Self::lookup`], but up to the middle of the range, if that lies in this open gap. A series that was not current

@@ -99,7 +99,9 @@ impl EvaluationContext<'_> {
     ) -> Result<bool, String> {
         if let Some(effect) = gap.effect_on_window(input, at) {
             let problem = format!("the rule reads a gap: {}", gap.describe());
-            doubts.add_for_labels(&LabelSet::empty(), Doubt::new(effect, problem));
+            // The holds of several delays can follow each other without a pause.
+            let doubt = Doubt { is_bounded: gap.is_delay(), ..Doubt::new(effect, problem) };
+            doubts.add_for_labels(&LabelSet::empty(), doubt);
         }
 
         let Some(range) = gap.lookup(input, at) else { return Ok(false) };
@@ -121,20 +123,29 @@ impl EvaluationContext<'_> {
         doubt: &Doubt,
         doubts: &mut Doubts,
     ) -> Result<(), String> {
-        let found = self.store.newest(input.matchers.clone(), range).await?;
-        let effect_of = |newest_ms: TimestampMs| gap.effect_of_series(input, newest_ms, range.end_ms);
-        if found.iter().all(|newest| effect_of(newest.ts).is_none()) {
+        let mut current = Vec::new();
+        let mut old = Vec::new();
+        for newest in self.store.newest(input.matchers.clone(), range).await? {
+            match gap.effect_of_series(input, newest.ts, range.end_ms) {
+                Some(effect) => old.push((newest.labels, effect.min(doubt.effect))),
+                None => current.push(newest.labels),
+            }
+        }
+        if old.is_empty() {
             return Ok(());
         }
 
         let result_of = |series: &LabelSet| series.filter(|name| input.preserved.contains(name));
-        let current = found.iter().filter(|newest| effect_of(newest.ts).is_none());
-        let with_current_series: HashSet<LabelSet> = current.map(|newest| result_of(&newest.labels)).collect();
-        for newest in found {
-            let Some(effect) = effect_of(newest.ts).min(Some(doubt.effect)) else { continue };
+        let with_current_series: HashSet<LabelSet> = current.iter().map(result_of).collect();
+        for (series, effect) in old {
+            let has_current_series = with_current_series.contains(&result_of(&series));
+            if has_current_series && gap.is_chronic(range.end_ms) {
+                continue;
+            }
+
             // A sender can stay behind for as long as an overload lasts.
-            let is_bounded = gap.is_delay() || with_current_series.contains(&result_of(&newest.labels));
-            doubts.add(input, newest.labels, Doubt { effect, is_bounded, ..doubt.clone() });
+            let is_bounded = has_current_series || gap.is_delay();
+            doubts.add(input, series, Doubt { effect, is_bounded, ..doubt.clone() });
         }
         Ok(())
     }

@@ -13,8 +13,8 @@ use crate::inputs::Input;
 
 /// Maximum number of delays that name their tenant. Further ones count for all tenants.
 const NAMED_MAX: usize = 128;
-/// A delay goes on for this long after the last refusal. It covers the backoff of a sender, its wait, and the report.
-const ONGOING_MS: i64 = 15_000;
+/// A delay stays open for this long after the last refusal. It covers the backoff of a sender, its wait, and the report.
+const OPEN_AFTER_REFUSAL_MS: i64 = 15_000;
 
 /// A period in which pushes were delayed again and again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,12 +57,14 @@ impl Delays {
     /// A delay that begins before the senders have caught up on one of the `earlier` gaps reaches back to the start of that.
     pub(super) fn gaps(&self, earlier: &[Gap], now: TimestampMs) -> Vec<Gap> {
         let gap = |delay: &Delay| {
-            let is_pending = |gap: &&Gap| gap.is_lasting() && delay.from_ms <= gap.to_ms + CATCH_UP_MS;
+            let is_pending = |gap: &&Gap| {
+                gap.is_lasting() && !gap.is_chronic(delay.from_ms) && delay.from_ms <= gap.to_ms + CATCH_UP_MS
+            };
             Gap {
                 cause: Cause::DelayedPushes { tenant: delay.tenant.clone() },
                 from_ms: earlier.iter().filter(is_pending).map(|gap| gap.from_ms).fold(delay.from_ms, i64::min),
                 to_ms: delay.to_ms,
-                is_open: now - delay.to_ms <= ONGOING_MS,
+                is_open: now - delay.to_ms <= OPEN_AFTER_REFUSAL_MS,
                 last_onset_ms: Some(delay.from_ms),
             }
         };
@@ -89,9 +91,10 @@ impl Delay {
 pub(super) fn lookup(gap: &Gap, input: &Input, at: TimestampMs) -> Option<TimeRange> {
     let end_ms = input.window(at).end_ms;
     let mut start_ms = gap.from_ms - CATCH_UP_MS;
-    // An overload can last for hours.
-    if end_ms > onset_ms(gap) + HOLD_MAX_MS {
-        start_ms = start_ms.max(end_ms - KEPT_MS);
+    if gap.is_chronic(end_ms) {
+        // A sender that has more of a backlog cannot be told from one that has ended.
+        let outage_ms = onset_ms(gap) - gap.from_ms;
+        start_ms = start_ms.max(end_ms - outage_ms - KEPT_MS);
     }
 
     let is_recent = end_ms > onset_ms(gap) && at <= gap.to_ms + CATCH_UP_MS;
@@ -192,6 +195,19 @@ mod tests {
         let outage = [Gap::closed(Cause::Outage, 100_000, 1_000_000)];
         let effect_of = |from: i64| effect(&gap(&outage, from, 1200, 1200), "absent_over_time(x[45s])", 95, 1200);
         assert_eq!([1010, 1130].map(effect_of), [Some(Effect::HoldsAll), None]);
+    }
+
+    #[test]
+    fn a_sender_may_lag_by_the_length_of_the_outage_before_a_long_delay() {
+        let outage = [Gap::closed(Cause::Outage, 100_000, 1_300_000)];
+        let effect_at = |at: i64| effect(&gap(&outage, 1310, at, at), "x == 0", 200, at);
+        assert_eq!([1700, 2400].map(effect_at), [Some(Effect::HoldsAll), None]);
+    }
+
+    #[test]
+    fn a_delay_does_not_reach_back_through_writes_that_have_failed_for_hours() {
+        let failing = [Gap { is_open: true, ..Gap::closed(Cause::FailedWrites, 0, 20_000_000) }];
+        assert_eq!(gap(&failing, 19_990, 20_000, 20_000).from_ms, 19_990_000);
     }
 
     #[test]

@@ -103,6 +103,41 @@ async fn delayed_pushes_hold_only_a_series_that_lags_and_for_a_bounded_time() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_series_that_ends_during_a_chronic_delay_holds_no_aggregate_with_current_series() {
+    for (delayed_for_ms, expected) in [(200_000, Vec::new()), (400_000, vec![Firing])] {
+        let bench = Bench::new();
+        let now = bench.clock.now_ms();
+        let cause = Cause::DelayedPushes { tenant: None };
+        bench.set_gap(Gap { is_open: true, ..Gap::closed(cause, now - delayed_for_ms, now + 3_600_000) });
+        bench.put_now("1", 1.0);
+        bench.store.put("up", "2", now - 90_000, 1.0);
+
+        bench.apply("{alert: A, expr: count(up)}").await;
+        bench.pass(30).await;
+        assert_eq!(bench.last_rule().0, expected, "{delayed_for_ms}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_delays_in_a_row_hold_an_alert_on_a_recorded_series_for_a_bounded_time() {
+    let bench = Bench::new();
+    let mut alerts = Vec::new();
+    for round in 0..3 {
+        for step in 0..14 {
+            let now = bench.clock.now_ms();
+            bench.set_gap(Gap::closed(Cause::DelayedPushes { tenant: None }, now - 46_000, now - 16_000));
+            bench.put_now("1", 1.0);
+            if (round, step) == (0, 0) {
+                bench.apply("{record: r, expr: up}, {alert: A, expr: r}").await;
+            }
+            bench.pass(10).await;
+        }
+        alerts.push(bench.last_rule().0.len());
+    }
+    assert_eq!(alerts, [0, 0, 1], "every 140 s");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_recording_rule_warns_while_it_may_read_a_gap() {
     let bench = Bench::new();
     bench.apply("{record: r, expr: up}").await;

@@ -29,6 +29,12 @@ def cluster(group: Servers, pharos: str, size: int, *flags: str, config: str = "
     return [node.ready() for node in nodes]
 
 
+def join_as_query_node(group: Servers, pharos: str, member: Server, *flags: str, config: str = "") -> Server:
+    peer = next(word for word in member.command if word.startswith("--cluster.listen-address=")).partition("=")[2]
+    joining = ["--cluster.role=query", "--cluster.name=test", f"--cluster.join={peer}", f"--cluster.listen-address=127.0.0.1:{free_port()}"]
+    return group.pharos(pharos, store_flag(group), *joining, *flags, config=config).ready()
+
+
 def start_with(server: Server, *flags: str) -> Server:
     """Starts a stopped node with these flags in place of those of the same names."""
     names = {flag.partition("=")[0] for flag in flags}

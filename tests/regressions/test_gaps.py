@@ -11,7 +11,7 @@ from contextlib import ExitStack, suppress
 import pytest
 from alerts import Receiver, serving
 from mocks import Response, mock_fixture  # noqa: F401
-from nodes import status
+from nodes import cluster, join_as_query_node, status
 from outages import (
     ACTIVE,
     ANNOTATION,
@@ -98,22 +98,24 @@ def stall_uploads(node, connections):
             upload.sendall(b"POST /api/v1/write HTTP/1.1\r\nHost: pharos\r\nContent-Length: 262145\r\n\r\n" + bytes(262144))
 
 
-def test_pushes_that_are_refused_for_lack_of_capacity_page_nobody(group, pharos):
+@pytest.mark.parametrize("role", ["storage", "query"])
+def test_pushes_that_are_refused_for_lack_of_capacity_page_nobody(group, pharos, role):
     """The hosts of a sender that got 503 counted as absent."""
     absent = [{"alert": name, "expr": f"absent_over_time(up{{instance='{name}'}}[6s])"} for name in ["Goes", "Stays"]]
     (group.folder / "rules.yml").write_text(rule_file([{"alert": "Heartbeat", "expr": "vector(1)"}, *absent]))
     config = f"global: {{evaluation_interval: 500ms}}\nrule_files: [{group.folder}/rules.yml]"
-    node = group.pharos(pharos, "--memory.limit=256MB", config=config).ready()
+    [node] = cluster(group, pharos, 1, "--memory.limit=256MB", config=config)
+    receiving = join_as_query_node(group, pharos, node, "--memory.limit=256MB", config=config) if role == "query" else node
 
     def firing():
         return [name for name, rule in rules_of(node).items() if rule["alerts"]]
 
     # The other hosts make a request too large for the memory that the uploads leave.
-    sender = Sender(node, ["Goes", "Stays", *(f"{number:0200}" for number in range(2000))])
+    sender = Sender(receiving, ["Goes", "Stays", *(f"{number:0200}" for number in range(2000))])
     with repeating(sender.send, 0.5):
         eventually("the hosts are present", lambda: total(node, "count(up)") == len(sender.hosts) and firing() == ["Heartbeat"], PATIENCE)
         with ExitStack() as connections:
-            eventually("the sender is refused", lambda: stall_uploads(node, connections) or sender.batch, PATIENCE)
+            eventually("the sender is refused", lambda: stall_uploads(receiving, connections) or sender.batch, PATIENCE)
             eventually("the ranges are empty", lambda: not query(node, "last_over_time(up[8s])"), PATIENCE)
             wait_for_evaluations(node, "Stays", 2)
             assert firing() == ["Heartbeat"]

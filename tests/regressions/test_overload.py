@@ -14,9 +14,9 @@ from urllib.parse import urlencode
 import pytest
 from cpu_quota import Quota, quota_fixture  # noqa: F401
 from mocks import Response, mock_fixture  # noqa: F401
-from nodes import cluster, status, store_flag
+from nodes import cluster, join_as_query_node, status
 from samples import ONE_PARTITION, compressed, metric, now, query, series, total, write
-from servers import WRITE_HEADERS, Server, Servers, eventually, free_port
+from servers import WRITE_HEADERS, Server, Servers, eventually
 
 TEXT = {"Content-Type": "text/plain; version=0.0.4"}
 PODS = 2_000
@@ -136,9 +136,7 @@ def test_workers_refuse_the_dashboards_of_other_nodes_but_not_their_rules(group,
     """The dashboards go through a query node that has CPU to spare. The release served all, and missed evaluations."""
     config = config_of(group, mock, 10, 8, parts=8)
     nodes = cluster(group, quota.program, 4, "--cluster.partitions=4", config=config)
-    peer = next(word for word in nodes[0].command if word.startswith("--cluster.listen-address=")).partition("=")[2]
-    joining = ["--cluster.role=query", "--cluster.name=test", f"--cluster.join={peer}", f"--cluster.listen-address=127.0.0.1:{free_port()}"]
-    query_node = group.pharos(pharos, store_flag(group), *joining, config=config).ready()
+    query_node = join_as_query_node(group, pharos, nodes[0], config=config)
     outcomes, problems = overload(quota, nodes, lambda _: dashboard(query_node), 10, 12)
 
     # A dashboard is shed only if all replicas of a partition refuse it.

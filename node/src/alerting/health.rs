@@ -155,7 +155,7 @@ impl HealthMonitor {
             history: Some(node.gaps.tracker.lock().shared(node.clock().now_ms())),
         };
         serve_alerting(&node.handlers, &self.alertmanager, Some((self.tenants.clone(), Raw(own.to_bytes()))));
-        let mut reports = self.reports_of(&reachability.peers).await;
+        let (mut reports, ()) = join(self.reports_of(&reachability.peers), self.record_delays_of_query_nodes()).await;
         warn_of_time_zones(&own, &reports, previous);
         if !self.has_rules {
             return;
@@ -266,6 +266,19 @@ impl HealthMonitor {
         for (_, manager) in self.tenants.rule_managers() {
             for batch in manager.replicated_alerts().into_iter().map(Arc::new) {
                 manager.ports().notifiers.iter().for_each(|notifier| notifier.notify(batch.clone()));
+            }
+        }
+    }
+
+    /// Query nodes accept pushes too. Their delays are all that their histories contain.
+    async fn record_delays_of_query_nodes(&self) {
+        if !self.has_rules {
+            return;
+        }
+
+        for (_, report) in self.reports_of(&self.node.local.locator.live_query_nodes()).await {
+            if let Some(shared) = report.history {
+                self.node.gaps.tracker.lock().merge(&shared, self.node.clock().now_ms());
             }
         }
     }

@@ -27,6 +27,10 @@ impl PartitionLocator {
         let peers = self.liveness.filter_alive(others);
         Reachability { own: self.own, topology, peers }
     }
+
+    pub fn live_query_nodes(&self) -> BTreeSet<NodeId> {
+        self.liveness.filter_alive(self.topology.latest().query_nodes().map(|member| member.spec.id))
+    }
 }
 
 impl Reachability {

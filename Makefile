@@ -28,6 +28,7 @@
 # Tests that read the data of other projects are skipped unless these variables name its folders:
 #   PHAROS_PROMETHEUS     The source tree of Prometheus 3.14, for its configuration files, rule files and rule tests.
 #   PHAROS_ALERTMANAGER   The source tree of Alertmanager 0.34, for its configuration files.
+#   PHAROS_KUBE_PROMETHEUS   The manifests of kube-prometheus, for its rules and dashboards.
 #   PHAROS_PROMQLTEST     The PromQL test scripts of Prometheus 3.14.
 #   PHAROS_SCRAPES        Recorded scrapes of real exporters.
 #
@@ -50,7 +51,7 @@
 #   make simulate-scale   Counts the calls per write and per query in a simulated cluster of NODES (100) nodes.
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.
-#   make jepsen-short     Injects faults into three real nodes and checks what clients saw, in five to ten minutes.
+#   make jepsen-short     Injects faults into three real nodes and checks what clients saw.
 #   make jepsen-disasters Destroys disks, and recovers from each disaster as the manual says.
 #   make jepsen           Does both for about 90 minutes. With PROGRAMS=target/debug RATE=60, all three use the debug build of test-build.
 #   make jepsen-bugs      Plants known bugs in a copy of the tree and checks that the harness finds them. This takes hours.

@@ -1,5 +1,6 @@
 # Runs three nodes, an S3 server for their data files, and Grafana: docker compose --file deploy/compose/compose.yml up
-# Grafana is at http://localhost:3000, and the nodes are at http://localhost:9091 to 9093. Build the image with `make image`.
+# Grafana is at http://localhost:3000, and the nodes are at http://localhost:9091 to 9093.
+# docs/manual/install.md says how to build the image and copy it to Docker.
 name: pharos
 
 x-node: &node

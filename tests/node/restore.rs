@@ -222,8 +222,10 @@ fn a_restore_checks_its_flags_resumes_after_a_failure_and_stops_the_old_node() {
     let new = setup.start("new", &flags[1..]);
     assert_eq!(store.count(&new), 2 * SERIES);
     assert_eq!(metric(&new, "pharos_retention_suspended"), 1.0, "prometheus.yml could not be decrypted");
-    push(&new, "prometheus.yml", "");
+    // With a window, the sample below would be stored as a late one unless much newer samples had been shipped.
+    push(&new, "prometheus.yml", "storage: {tsdb: {out_of_order_time_window: 0s}}");
     eventually("retention resumes", || metric(&new, "pharos_retention_suspended") == 0.0);
+    new.wait_for_log("Completed loading of configuration file");
 
     let labels = [("__name__", "fed"), ("instance", "i0"), ("job", "j")];
     let (status, body) = new.write(&[(&labels, &[(store.start_ms + 1, 1.0)])]);

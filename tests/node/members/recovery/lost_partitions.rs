@@ -55,7 +55,8 @@ fn lost_partitions_restart_from_their_last_replica() {
     assert!(!succeeded && printed.contains("not confirmed"), "{printed}");
 
     // The node with the replicas is killed as soon as the restart is committed, whether or not it has begun.
-    assert_eq!(queried.post_form("/api/v1/admin/cluster/restart_partitions", &[("partition", "0")]).0, 200);
+    let (code, body) = queried.post_form("/api/v1/admin/cluster/restart_partitions", &[("partition", "0")]);
+    assert_eq!(code, 200, "{body}");
     cluster.nodes[0].kill();
     cluster.nodes[0].restart();
     let queried = &cluster.nodes[1];

@@ -46,23 +46,34 @@ fn lost_partitions_restart_from_their_last_replica() {
     let (succeeded, printed) = cluster_command(&cluster.nodes[1], &["restart-partitions", "0", "--yes"]);
     assert!(!succeeded && printed.contains("is not lost"), "{printed}");
 
+    let partitions = status(&cluster.nodes[1])["partitions"].take();
+    let (lost, kept): (Vec<_>, Vec<_>) = (0..PARTITIONS).partition(|at| partitions[at]["leader"] == ids[2]);
+    assert_eq!((lost.len(), kept.len()), (2, 2), "{partitions}");
+
     cluster.nodes[2].kill();
     let queried = &cluster.nodes[1];
     change(queried, "remove", &ids[2]);
+    // The leader of two replicas has all committed writes, and needs nobody's consent to become the only voter.
+    eventually("the partitions that the survivor leads go on", || {
+        let partitions = status(queried)["partitions"].take();
+        kept.iter().all(|at| partitions[at]["replicas"].as_array().unwrap().len() == 1)
+    });
     let advice = "Restart the lost partitions with `pharos cluster restart-partitions`";
     eventually("the status names the command", || cluster_command(queried, &["status"]).1.contains(advice));
     let (succeeded, printed) = cluster_command(queried, &["restart-partitions"]);
     assert!(!succeeded && printed.contains("not confirmed"), "{printed}");
 
     // The node with the replicas is killed as soon as the restart is committed, whether or not it has begun.
-    let (code, body) = queried.post_form("/api/v1/admin/cluster/restart_partitions", &[("partition", "0")]);
+    let form = [("partition", &*lost[0].to_string())];
+    let (code, body) = queried.post_form("/api/v1/admin/cluster/restart_partitions", &form);
     assert_eq!(code, 200, "{body}");
     cluster.nodes[0].kill();
     cluster.nodes[0].restart();
     let queried = &cluster.nodes[1];
-    eventually("the first partition has a leader", || status(queried)["partitions"][0]["leader"] == ids[0]);
+    eventually("the first partition has a leader", || status(queried)["partitions"][lost[0]]["leader"] == ids[0]);
     let (succeeded, printed) = cluster_command(queried, &RESTART);
-    assert!(succeeded && printed.matches("continues from its replica").count() == PARTITIONS - 1, "{printed}");
+    assert!(succeeded && printed.matches("continues from its replica").count() == 1, "{printed}");
+    assert!(printed.contains(&format!("partition {} continues", lost[1])), "{printed}");
     write(queried, "before", ts + 1000);
 
     change(queried, "undrain", &ids[1]);

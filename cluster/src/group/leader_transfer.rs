@@ -1,9 +1,9 @@
 //! Leadership transfer to another voter.
 //!
-//! Openraft's own transfer needs messages that earlier releases do not know. An election on a voter that lacks an entry, or while the leader is still writing,
-//! leaves the group without a leader for seconds. The leader therefore pauses proposals, waits until the target has all
-//! entries, and then requests it to start an election. Commands that arrive in the meantime wait and are then
-//! redirected to the new leader. If the transfer fails, they are proposed here.
+//! Openraft's own transfer needs messages that earlier releases do not know. An election on a voter that lacks an
+//! entry, or while the leader is still writing, leaves the group without a leader for seconds. The leader therefore
+//! pauses proposals, waits until the target has all entries, and then requests it to start an election. Commands that
+//! arrive in the meantime wait and are then redirected to the new leader. If the transfer fails, they are proposed here.
 
 use std::time::Duration;
 
@@ -40,6 +40,8 @@ pub enum LeaderTransferError {
     NotLeader { leader: Option<NodeId> },
     #[error("node {node} has no vote")]
     NotVoter { node: NodeId },
+    #[error("node {node} may not lead, because its network is slow or lossy")]
+    Excluded { node: NodeId },
     #[error("another change of members or leader is in progress")]
     InProgress,
     #[error("writes in flight were not confirmed within {waited:?}")]
@@ -70,6 +72,7 @@ impl Group {
         let last_before = self.last();
         // Writes are not paused for a target that is far behind.
         self.wait_matched(to, || last_before).await?;
+        self.check_may_lead(to)?;
 
         let hold = self.proposer.pause();
         let waited = SETTLE_MAX;
@@ -81,6 +84,11 @@ impl Group {
         self.send_timeout_now(to, status.term, elect_max).await?;
         self.metrics.transfers.inc();
         Ok(())
+    }
+
+    /// An excluded node would get no vote from this leader, and with its raised term it would accept no entries either.
+    fn check_may_lead(&self, node: NodeId) -> Result<(), LeaderTransferError> {
+        if self.excludes(node) { Err(LeaderTransferError::Excluded { node }) } else { Ok(()) }
     }
 
     /// Waits until a member has the entry that `wanted` returns.
@@ -105,6 +113,7 @@ impl Group {
 
         let attempts = async {
             loop {
+                self.check_may_lead(node)?;
                 let response = self.peers.call(node, method::ELECT, request.encode(), CALL_MAX + extension).await?;
                 if group_messages::decode_bool(&response) == Ok(true) {
                     return Ok(());

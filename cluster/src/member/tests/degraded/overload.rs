@@ -2,6 +2,7 @@
 
 use super::super::slow_link::SharedDirection;
 use super::*;
+use crate::group::LeaderTransferError;
 
 /// A request for a vote then takes longer than the shortest election timeout.
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(1200);
@@ -57,6 +58,22 @@ async fn a_leadership_transfer_between_slow_nodes_takes_one_election() {
     let term = led.status().term;
     led.transfer(scene.node(1).node_id()).await.unwrap();
     assert_eq!(scene.terms(1)[&led.id()], term + 1);
+    scene.cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_excluded_for_its_link_is_not_asked_to_campaign() {
+    let scene = Scene::start(3).await;
+    delay_gradually([&scene.link.inbound, &scene.link.outbound].into_iter(), SECOND).await;
+    sleep(60 * SECOND).await;
+
+    let sick = scene.node(SICK).node_id();
+    let groups = scene.node(1).groups();
+    let led = groups.iter().find(|group| group.status().is_leader).unwrap();
+    let term = scene.terms(SICK)[&led.id()];
+    let transferred = led.transfer(sick).await;
+    assert_eq!(scene.terms(SICK)[&led.id()], term);
+    assert_eq!(transferred, Err(LeaderTransferError::Excluded { node: sick }));
     scene.cluster.stop().await;
 }
 

@@ -159,6 +159,21 @@ def test_a_node_in_a_crash_loop_silences_no_alert_and_keeps_no_heartbeat_going(g
 
 
 @pytest.mark.long
+def test_a_survivor_that_stalls_does_not_report_the_outage_as_resolved(group, pharos, receiver):
+    survivor, *dead = start(group, pharos, receiver, [], rule_file([HEARTBEAT]), repeat="2s")
+    kill(dead)
+    eventually("the outage is reported", lambda: receiver.notified("PharosNodeMissing", "firing"), PATIENCE)
+
+    survivor.process.send_signal(signal.SIGSTOP)
+    time.sleep(15)
+    reports = len(receiver.notified("PharosNodeMissing", "firing"))
+    survivor.process.send_signal(signal.SIGCONT)
+
+    eventually("it is reported again", lambda: len(receiver.notified("PharosNodeMissing", "firing")) > reports + 2 * len(dead), PATIENCE)
+    assert not receiver.notified("PharosNodeMissing", "resolved")
+
+
+@pytest.mark.long
 def test_alerts_that_ended_in_an_outage_do_not_fire_after_it(group, pharos, mock, receiver):
     broken = {f"/{at}" for at in range(TARGETS)}
     targets = {**job("app", mock(lambda it: Response(503 if it.path in broken else 200)), TARGETS), "scrape_interval": "20s"}

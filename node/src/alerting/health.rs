@@ -96,8 +96,6 @@ struct Previous {
     /// The task that writes the gaps to the disk, which may hang.
     saving: Option<AbortOnDropHandle<()>>,
     alerts_since: BTreeMap<LabelSet, TimestampMs>,
-    /// The task that passes alerts to the built-in Alertmanager, which may wait for peers or for the disk.
-    raising: Option<AbortOnDropHandle<()>>,
     /// The last time zone of each peer.
     time_zones: BTreeMap<NodeId, String>,
 }
@@ -182,11 +180,9 @@ impl HealthMonitor {
             by_group: reports.into_iter().flat_map(|(_, report)| report.stale_rules).collect(),
         };
         if is_quorum_lost && !was_quorum_lost {
-            // An Alertmanager that has just started stops waiting for alerts once it knows that nodes are missing.
             self.set_stale_rules(StaleRules { are_nodes_missing: false, ..stale.clone() });
             self.recall_alerts();
         }
-        self.set_stale_rules(stale);
 
         if let Some(failure) = failure.filter(|failure| failure.lasted >= APPENDS_FAIL_FOR)
             && let Some(own) = reachability.topology.members.get(&node.id())
@@ -200,6 +196,9 @@ impl HealthMonitor {
         alerts.extend(undone_work::alert(&node.input_differences.lock().overdue()));
         alerts.extend(late_sources::alert::of_node(node));
         self.raise(alerts, previous);
+
+        // This comes last, because an Alertmanager that has just started notifies as soon as it knows that nodes are missing.
+        self.set_stale_rules(stale);
     }
 
     /// Records whether all partitions have a quorum and a leader.
@@ -321,11 +320,8 @@ impl HealthMonitor {
 
         late_sources::alert::tell_tenants(&self.tenants, &batch);
         self.external_alertmanagers.notify(batch.clone());
-        if let Some(alertmanager) = self.alertmanager.get()
-            && previous.raising.as_ref().is_none_or(AbortOnDropHandle::is_finished)
-        {
-            let raise = tokio::spawn(async move { alertmanager.raise(&batch).await });
-            previous.raising = Some(AbortOnDropHandle::new(raise));
+        if let Some(alertmanager) = self.alertmanager.get() {
+            alertmanager.raise(&batch);
         }
     }
 }

@@ -9,7 +9,6 @@ mod stale_rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use pharos_alerting::notifier::AlertBatch;
@@ -222,8 +221,7 @@ impl Tenants {
     /// Raises built-in alerts in a tenant's Alertmanager, if it has one. The caller repeats them.
     pub(super) fn raise(&self, tenant: &str, batch: AlertBatch) {
         let Ok((alertmanager, runtime)) = self.running(tenant) else { return };
-        let until_repeated = Duration::from_millis(batch.interval_ms.unsigned_abs());
-        runtime.spawn(async move { tokio::time::timeout(until_repeated, alertmanager.raise(&batch)).await });
+        runtime.spawn(async move { alertmanager.raise(&batch) });
     }
 
     fn running(&self, tenant: &str) -> Result<(Alertmanager, Handle), CallError> {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use pharos_alerting::notifier::{AlertBatch, Notifier};
 use pharos_model::TimestampMs;
 
@@ -27,24 +27,31 @@ impl Alertmanager {
 
     /// Raises alerts that this node has detected without a rule. They are posted, so each fires until its `ends_at`
     /// unless some node raises it again, and nodes that disagree do not resolve each other's alerts.
-    pub fn raise<'a>(&'a self, batch: &'a AlertBatch) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            // The caller repeats the alerts. Ones that waited here would be about to expire, and could be sent as resolved.
-            if !self.inspect(|view| view.dispatcher.accepts_alerts(view.ctx)) {
-                return;
-            }
-            let alerts = self.0.alert_labels.read().alerts(batch, batch.slot);
-            let posted = |alert: &Arc<Alert>| PostedAlert {
-                labels: alert.labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect(),
-                annotations: alert.annotations.to_map(),
-                ends_at: alert.end.at(),
-                generator_url: alert.generator_url.to_string(),
-                ..PostedAlert::default()
-            };
-            let alerts = alerts.iter().map(posted).collect();
-            // Alerts that no disk has taken are notified all the same, and are raised again after a restart.
-            self.post(alerts, false).await;
-        })
+    ///
+    /// It waits neither for peers nor for the disk, because the fault that the alerts report may have stopped those.
+    pub fn raise(&self, batch: &AlertBatch) {
+        let alerts = self.0.alert_labels.read().alerts(batch, batch.slot);
+        let posted = |alert: &Arc<Alert>| PostedAlert {
+            labels: alert.labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect(),
+            annotations: alert.annotations.to_map(),
+            ends_at: alert.end.at(),
+            generator_url: alert.generator_url.to_string(),
+            ..PostedAlert::default()
+        };
+        let alerts = alerts.iter().map(posted).collect();
+
+        let ctx = self.context();
+        let accepted = self.0.dispatcher.lock().raise(alerts, &ctx);
+        if accepted.is_empty() {
+            return;
+        }
+
+        let message = PeerMessage::Posted(accepted);
+        for to in ctx.alive_peers.iter() {
+            drop(self.0.enqueue(*to, message.clone(), false));
+        }
+        self.0.start_save_unless_busy();
+        self.0.wake.notify_one();
     }
 }
 

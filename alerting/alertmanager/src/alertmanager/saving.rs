@@ -94,12 +94,18 @@ impl Shared {
     /// Starts writing the log entries that peers have sent, unless a write is in progress. A node that restarts while its
     /// peers are down would otherwise repeat all of their notifications. Returns whether it has started a write.
     pub(super) fn save_entries_of_peers(self: &Arc<Self>) -> bool {
-        let is_due = self.dispatcher.lock().has_unsaved_entries() && self.journal.try_lock().is_ok();
-        if is_due {
+        let is_due = self.dispatcher.lock().has_unsaved_entries();
+        is_due && self.start_save_unless_busy()
+    }
+
+    /// Returns whether it has started a write. A disk that hangs therefore holds up only one task.
+    pub(super) fn start_save_unless_busy(self: &Arc<Self>) -> bool {
+        let is_idle = self.journal.try_lock().is_ok();
+        if is_idle {
             let shared = self.clone();
             self.tasks.spawn(async move { shared.save().await });
         }
-        is_due
+        is_idle
     }
 
     /// Sends `message` to the peers, and returns whether one of them has written it to its disk.

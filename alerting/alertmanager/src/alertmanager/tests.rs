@@ -158,6 +158,41 @@ async fn one_of_several_nodes_notifies_and_any_other_sends_the_end() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_whose_disk_hangs_keeps_its_built_in_alert_firing_on_its_peers() {
+    let network = Arc::default();
+    let inbox = Inbox::default();
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let nodes: Vec<_> = (1..).zip(&dirs).map(|(id, dir)| start(id, 3, dir.path(), &network, &inbox)).collect();
+    sleep(Duration::from_secs(10)).await;
+
+    let _hanging = nodes[0].0.journal.lock().await;
+    for _ in 0..100 {
+        let now = nodes[0].context().now;
+        let alert = Alert {
+            labels: LabelSet::from_pairs([("alertname", "Stalled")]),
+            annotations: Default::default(),
+            starts_at: START,
+            ends_at: Some(now + 30_000),
+            generator_url: "".into(),
+        };
+        let alerts = vec![alert];
+        nodes[0].raise(&AlertBatch {
+            group: "g".into(),
+            record: 0,
+            slot: now,
+            interval_ms: 2000,
+            is_newest: true,
+            alerts,
+        });
+        sleep(Duration::from_secs(2)).await;
+
+        let fires =
+            nodes[1].inspect(|view| view.dispatcher.alerts().all_posted().any(|it| it.alert.fires(view.ctx.as_of())));
+        assert!(fires, "{} ms after the start", now - START);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn alerts_of_rules_reach_every_node_and_a_restart_keeps_the_notification_log() {
     let network = Arc::default();
     let inbox = Inbox::default();

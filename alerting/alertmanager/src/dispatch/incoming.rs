@@ -52,6 +52,15 @@ impl Dispatcher {
         posted
     }
 
+    /// Applies built-in alerts, which the caller repeats every few seconds. Returns those that were accepted.
+    pub fn raise(&mut self, alerts: Vec<PostedAlert>, ctx: &Context) -> Vec<VersionedAlert> {
+        // In an outage, settling lasts so long that its own report would expire, and be sent as resolved.
+        if !self.accepts_alerts(ctx) && !self.stale_rules.all {
+            return Vec::new();
+        }
+        self.post(alerts, false, ctx).accepted
+    }
+
     fn take(&mut self, alert: Alert, ctx: &Context) -> Result<VersionedAlert, LimitReached> {
         let versioned = self.alerts.post(alert, ctx.as_of())?;
         if self.settling.unconfirmed.remove(&versioned.alert.labels).is_some() {

@@ -209,14 +209,17 @@ impl Cluster {
     }
 }
 
+pub(crate) fn peer_address(machine: usize) -> String {
+    format!("node-{machine}:9094")
+}
+
 /// Returns the flags that make a machine a member of the cluster. A single machine needs none.
 pub(crate) fn member_flags(machine: usize, machines: usize) -> String {
     if machines == 1 {
         return String::new();
     }
-    let address = |machine| format!("node-{machine}:9094");
-    let own = address(machine);
-    let all = Vec::from_iter((0..machines).map(address)).join(",");
+    let own = peer_address(machine);
+    let all = Vec::from_iter((0..machines).map(peer_address)).join(",");
     format!(
         " --cluster.listen-address={own} --cluster.advertise-address={own} --cluster.initial-nodes={all} \
          --cluster.name=simulated --cluster.allow-plaintext"

@@ -12,6 +12,7 @@ use super::plan::{FaultKind, Plan, State, WARM_UP_SECONDS};
 use super::rule::{EVALUATION_SECONDS, INSTANCES, Rule};
 use super::sender::PUSH_SECONDS;
 use super::trace::{Alert, Notification, Trace};
+use crate::cluster::peer_address;
 
 /// How much later than a healthy cluster an emergency evaluation may notify.
 const EMERGENCY_DELAY: u64 = 40;
@@ -21,6 +22,8 @@ pub(super) const HOLD_SECONDS: u64 = 120;
 const HEARTBEAT_WITHOUT_QUORUM: u64 = 20;
 const HEARTBEAT_WITHOUT_WRITES: u64 = 60;
 const HEARTBEAT_WITHOUT_EVALUATION: u64 = 2 * EVALUATION_SECONDS + 60;
+/// A built-in alert is resolved this long after it was last raised.
+const BUILT_IN_VALIDITY: u64 = 30;
 /// Time in which the nodes notice that a peer has gone or returned.
 const DETECTION: u64 = 10;
 
@@ -44,6 +47,7 @@ impl Oracle<'_> {
         for change in self.cluster.changes().filter(|change| change.second >= WARM_UP_SECONDS) {
             findings.extend(self.false_change(change));
             findings.extend(self.late_outage_report(change));
+            findings.extend(self.early_end_of_outage(change));
             findings.extend(self.blamed_sender(change));
         }
         for rule in &self.plan.rules {
@@ -122,6 +126,18 @@ impl Oracle<'_> {
         let ended = last(*second, HOLD_SECONDS).rfind(|at| self.is_outage(*at));
         let is_repeated = ended.is_some_and(|at| self.cluster.outage_alerts(at).any(|other| other.name != alert.name));
         (is_whole || is_repeated).then(|| Finding { second: *second, text: format!("late outage report: {alert}") })
+    }
+
+    /// The alert about a node is not resolved while that node is still down and there is still no quorum.
+    fn early_end_of_outage(&self, Notification { second, alert, is_firing, .. }: &Notification) -> Option<Finding> {
+        if *is_firing || alert.name != "PharosNodeMissing" {
+            return None;
+        }
+
+        let machine = (0..self.plan.machines).find(|machine| peer_address(*machine) == alert.subject)?;
+        let is_down = |at| self.plan.is_down_throughout(machine, at) && self.lacks_quorum(at);
+        let goes_on = last(*second, BUILT_IN_VALIDITY + DETECTION).all(is_down);
+        goes_on.then(|| Finding { second: *second, text: format!("early end of an outage: {alert}") })
     }
 
     /// An outage of the cluster does not make its sender late.

@@ -107,8 +107,8 @@ fn incident(random: &mut Rng, machines: usize, from: u64, until: u64) -> Vec<Fau
             vec![first, recurring(state, random.u64(5_000..30_000), random.u64(1_000..15_000))]
         }
         11..=12 => {
-            let restart = lasting(order[2], pick(random, [State::Killed, State::Stopped]));
-            vec![first, second, Fault { from: midway, until: midway + 5, ..restart }]
+            let (state, seconds) = pick(random, [(State::Killed, 5), (State::Stopped, 5), (State::Hung, 15)]);
+            vec![first, second, Fault { from: midway, until: midway + seconds, ..lasting(order[2], state) }]
         }
         13 => vec![first, second, throughout(FaultKind::StoreOutage)],
         14 => order.iter().map(|machine| lasting(*machine, State::PoweredOff)).collect(),

@@ -113,6 +113,12 @@ impl Plan {
         (0..self.machines).filter(is_faulty).count()
     }
 
+    /// Returns whether a lasting fault keeps the process of a machine from running.
+    pub(super) fn is_down_throughout(&self, machine: usize, second: u64) -> bool {
+        let states = [State::Hung, State::Stopped, State::Killed, State::PoweredOff];
+        states.into_iter().any(|state| self.has_fault(FaultKind::Lasting { machine, state }, second))
+    }
+
     pub(super) fn has_fault(&self, kind: FaultKind, second: u64) -> bool {
         self.faults.iter().any(|fault| fault.kind == kind && fault.covers(second))
     }

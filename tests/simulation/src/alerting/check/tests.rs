@@ -98,6 +98,18 @@ fn an_outage_is_reported_once_and_blames_no_sender() {
 }
 
 #[test]
+fn a_node_stays_reported_for_as_long_as_the_outage_lasts() {
+    let resolved = |second, machine| {
+        let mut cluster = trace(&[NODE_MISSING, (second, "PharosNodeMissing", false)]);
+        cluster.notifications.iter_mut().for_each(|it| it.alert.subject = peer_address(machine));
+        findings(&[], &cluster)
+    };
+    assert_eq!(resolved(300, 1), ["early end of an outage: PharosNodeMissing{node-1:9094}"]);
+    assert!(resolved(430, 1).is_empty());
+    assert!(resolved(300, 2).is_empty(), "that node runs");
+}
+
+#[test]
 fn the_heartbeat_stops_while_rules_cannot_run_and_only_then() {
     let changed = |change: fn(&mut Trace)| {
         let mut cluster = trace(&[]);

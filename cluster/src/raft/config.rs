@@ -80,11 +80,13 @@ pub(crate) fn library_config(group: u32, times: RaftTimes) -> Config {
     Config {
         cluster_name: format!("group-{group}"),
         heartbeat_interval: times.heartbeat.as_millis() as u64,
+        // A member that has just confirmed an append needs no heartbeat. It then hears nothing for at most 1.5 intervals.
+        heartbeat_min_interval: Some(times.heartbeat.as_millis() as u64 / 2),
         election_timeout_min: times.election_min.as_millis() as u64,
         election_timeout_max: ENDLESS_LEASE_MS,
         enable_elect: false,
         enable_leader_restore: Some(false),
-        // `crate::group_monitor` does both for all groups together, which wakes fewer tasks.
+        // `crate::group_monitor` sends heartbeats and ends removed leaders for all groups together, which wakes fewer tasks.
         enable_tick: false,
         removed_leader_step_down: StepDownPolicy::Never,
         // A leader resends the entries that a member has lost with an old copy of its disk.

@@ -217,9 +217,9 @@ impl Group {
         self.installing.load(Ordering::SeqCst) > 0
     }
 
-    /// Enables or disables the leader's heartbeats.
-    pub(crate) fn set_heartbeats(&self, enabled: bool) {
-        self.is_silent.store(!enabled, Ordering::Relaxed);
+    /// Stops or resumes the leader's heartbeats.
+    pub(crate) fn set_silent(&self, is_silent: bool) {
+        self.is_silent.store(is_silent, Ordering::Relaxed);
     }
 
     /// Makes this replica give up its leadership without the help of its disk: it falls silent, so that the others hold

@@ -155,7 +155,7 @@ impl GroupMonitor {
                 || group.awaits_shared_heartbeat()
                 || status.leader.is_none() && self.is_election_under_way(&group);
             group.set_elections(!status.is_leader && elects && writes && !yields && !waits);
-            group.set_heartbeats(writes);
+            group.set_silent(!writes);
 
             shut += i64::from(!elects);
             longest_extension = longest_extension.max(follower.timeout_extension(self.times));
@@ -168,7 +168,7 @@ impl GroupMonitor {
     /// The heartbeats of all groups leave together, so that they share wake-ups and packets.
     fn send_own_heartbeats(&self) {
         for group in self.groups.all() {
-            if group.status().is_leader {
+            if group.is_leader() {
                 group.send_own_heartbeats();
             } else {
                 group.set_resting(false);

@@ -36,7 +36,7 @@ impl GroupStatus {
         Self {
             term: metrics.vote.leader_id.term,
             leader: metrics.current_leader.filter(|leader| elected == Some(*leader)),
-            is_leader: metrics.state.is_leader() && metrics.vote.committed,
+            is_leader: is_elected(metrics),
             voters: members.get_joint_config().clone(),
             learners: members.non_write_voter_ids().collect(),
         }
@@ -114,6 +114,11 @@ impl Group {
             return GroupStatus { is_leader: false, leader: None, ..status };
         }
         status
+    }
+
+    /// Returns [`GroupStatus::is_leader`] without copying the members.
+    pub(crate) fn is_leader(&self) -> bool {
+        self.raft.server_metrics().peek(is_elected) && !self.is_yielding()
     }
 
     /// Samples the progress of the other members for [`GroupReport::behind`].
@@ -241,6 +246,10 @@ impl Group {
     pub(super) fn matched(&self, member: NodeId) -> Option<LogId> {
         self.raft.data_metrics().peek(|metrics| metrics.replication.as_ref()?.get(&member)?.as_ref().map(to_log_id))
     }
+}
+
+fn is_elected(metrics: &RaftServerMetrics<TypeConfig>) -> bool {
+    metrics.state.is_leader() && metrics.vote.committed
 }
 
 fn status(raft: &Raft) -> GroupStatus {

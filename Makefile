@@ -38,7 +38,7 @@
 #                         PARTS="test-unit test-rest" runs only these goals, with the same settings.
 #   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
 #   make test-kubernetes RELEASED=FILE   Installs, upgrades, drains and scales the Helm chart on three kubelets in throwaway namespaces,
-#                         which needs root. FILE is the binary of COMMIT (6894342b). PHAROS=FILE uses a binary that is already built.
+#                         which needs root. FILE is the binary of COMMIT (a561847f). PHAROS=FILE uses a binary that is already built.
 #   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
 #                         PHAROS=FILE uses a binary that is already built.
 #   make simulate         Runs SEEDS (300) clusters on simulated time and the model of the controller, in up to five minutes.

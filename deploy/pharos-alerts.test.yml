@@ -116,6 +116,23 @@ tests:
             exp_annotations:
               summary: "a cannot connect to another node."
               runbook_url: /runbooks#pharosnodescannotconnect
+  - name: A long rolling restart on Kubernetes is no failure of the network, but failures that outlast it are
+    interval: 1m
+    input_series:
+      - {series: 'pharos_rpc_connects_failed_total{job="pharos", instance="a"}', values: '0+1x600'}
+      - {series: 'up{job="pharos", instance="a"}', values: '1x600'}
+      - {series: 'process_start_time_seconds{job="pharos", instance="b"}', values: '0x3 stale 300x600'}
+      - {series: 'process_start_time_seconds{job="pharos", instance="c"}', values: '0x13 stale 900x600'}
+      - {series: 'process_start_time_seconds{job="pharos", instance="d"}', values: '0x23 stale 1500x600'}
+    alert_rule_test:
+      - {eval_time: 35m, alertname: PharosNodesCannotConnect, exp_alerts: []}
+      - eval_time: 45m
+        alertname: PharosNodesCannotConnect
+        exp_alerts:
+          - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
+            exp_annotations:
+              summary: "a cannot connect to another node."
+              runbook_url: /runbooks#pharosnodescannotconnect
   - name: PharosReplicasStuck
     interval: 1m
     input_series:

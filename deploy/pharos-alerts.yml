@@ -64,7 +64,10 @@ groups:
           summary: "{{ $labels.instance }} cannot reach a quorum for {{ $value }} Raft groups and cannot write to them."
           runbook_url: "{{ $externalURL }}/runbooks#pharosnomajority"
       - alert: PharosNodesCannotConnect
-        expr: rate(pharos_rpc_connects_failed_total{job="pharos"}[5m]) > 0 unless on (job) up{job="pharos"} == 0
+        # A pod that is being replaced is no target, so only its new start time shows that it was down.
+        expr: >
+          rate(pharos_rpc_connects_failed_total{job="pharos"}[5m]) > 0
+          unless on (job) (up{job="pharos"} == 0 or changes(process_start_time_seconds{job="pharos"}[5m]) > 0)
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -1,8 +1,8 @@
 //! Keeps the scrape pools of all jobs in sync with the configuration and with service discovery.
 //!
 //! One task owns the pools and publishes their status. It applies the latest discovery state at most once per sync
-//! pause, and ownership changes immediately. Dropping the handle stops all scraping at once and without staleness
-//! markers, as for a restart. [`ScrapeManager::finish`] instead waits for the scrapes in flight.
+//! pause, and also with each change of the configuration or of ownership. Dropping the handle stops all scraping at once
+//! and without staleness markers, as for a restart. [`ScrapeManager::finish`] instead waits for the scrapes in flight.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -124,6 +124,8 @@ impl State {
                 command = queue.recv() => {
                     let Some(command) = command else { return self.finish().await };
                     let failed = self.apply(&command.jobs);
+                    // New discovery mechanisms are about to report, and a node that has just started has no targets yet.
+                    next_sync = Instant::now();
                     // The caller may have stopped waiting.
                     let _ = command.done.send(failed);
                 }
@@ -246,6 +248,11 @@ impl State {
 
     /// Starts scraping the targets that this node has gained, and stops scraping those that it has lost.
     fn assign_targets(&mut self) {
+        // The previous owner may have scraped targets that still wait for a sync here. Their series would be ended.
+        if self.targets.has_changed().unwrap_or(false) {
+            self.sync();
+        }
+
         let mut changed = false;
         for pool in self.pools.values_mut() {
             changed |= pool.assign_targets(&mut self.running);

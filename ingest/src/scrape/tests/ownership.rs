@@ -52,8 +52,7 @@ struct Node {
 }
 
 impl Node {
-    /// Starts a node that discovers the targets `t0:1`, `t1:1` and so on. Later discovery updates take effect only with
-    /// the next configuration.
+    /// Starts a node that discovers the targets `t0:1`, `t1:1` and so on, and pauses for an hour between two syncs.
     async fn start(sink: &Arc<Recorder>, clock: &Arc<dyn Clock>, targets: usize, owns: fn(&LabelSet) -> bool) -> Self {
         let share = Arc::new(Share {
             owns: Mutex::new(owns),
@@ -74,6 +73,16 @@ impl Node {
     async fn find(&self, targets: usize) {
         self.world.targets.send_replace(addresses(targets));
         self.world.apply(&[job_without_requests("j", "")]).await;
+    }
+
+    /// Reports targets without a new configuration, and lets the manager see them.
+    async fn discover(&self, targets: usize) {
+        self.world.targets.send_replace(addresses(targets));
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+
+    fn known_targets(&self) -> usize {
+        self.world.manager.status().pools()["j"].targets.len()
     }
 
     /// Changes the ownership and waits until the node scrapes `scraped` targets, which must take no virtual time.
@@ -134,6 +143,31 @@ async fn a_target_goes_on_at_its_next_owner_in_its_phase_and_without_markers() {
     assert_eq!((a.handed_over(), b.handed_over()), (4.0, 2.0));
     let elsewhere = |node: &Node| node.world.metric("pharos_target_scrape_pool_targets_elsewhere{scrape_job=\"j\"}");
     assert_eq!((elsewhere(&a), elsewhere(&b)), (2.0, 0.0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_owner_scrapes_the_targets_that_it_has_discovered_during_the_sync_pause() {
+    let (sink, clock) = context();
+    let node = Node::start(&sink, &clock, 2, none).await;
+    node.discover(3).await;
+    node.discover(4).await;
+    assert!(node.known_targets() < 4);
+
+    node.deal(all, 4).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_targets_after_a_new_configuration_do_not_wait_for_the_sync_pause() {
+    let (sink, clock) = context();
+    let node = Node::start(&sink, &clock, 2, all).await;
+    // Discovery publishes as soon as it gets a configuration, before its mechanisms have found anything.
+    node.discover(0).await;
+    node.world.apply(&[job_without_requests("j", "")]).await;
+
+    node.discover(3).await;
+    assert_eq!(node.known_targets(), 3);
+    node.discover(4).await;
+    assert_eq!(node.known_targets(), 3);
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,6 +2,8 @@
 
 import re
 import subprocess
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from alerts import PATIENCE, Receiver, addresses, alert, cluster_status, from_now, get, log, post, serving, start, start_pair
@@ -166,3 +168,24 @@ def test_nodes_warn_if_their_time_zones_differ(pharos, group, receiver):
     nodes = start_pair(group, pharos, webhook(receiver), zones=("Asia/Tokyo", "UTC"))
     warning = re.compile(r"level=warn.*time zone.*\+09:00", re.IGNORECASE)
     eventually("both nodes warn about the time zone", lambda: all(warning.search(log(node)) for node in nodes), PATIENCE)
+
+
+@pytest.mark.long
+def test_an_alert_that_reaches_all_nodes_at_once_is_notified_once(pharos, group, receiver):
+    """Each node gives it a start time. A node could notify with its own, and again when a later one arrived."""
+    listed = addresses(3)
+    peers = [f"--cluster.peer={address}" for address in listed]
+    nodes = [start(group, pharos, webhook(receiver, group_by=["alertname"]), *peers, listen=address) for address in listed]
+    wait_for_cluster(nodes)
+
+    names = [f"A{number}" for number in range(1000)]
+    with ThreadPoolExecutor(len(nodes)) as pool:
+        for name in names:
+            list(pool.map(post, nodes, [alert(name, endsAt=from_now(15))] * len(nodes)))
+
+    def notified(status):
+        alerts = [it for request in list(receiver.requests) for it in request.json()["alerts"]]
+        return Counter(it["labels"]["alertname"] for it in alerts if it["status"] == status)
+
+    eventually("all alerts are resolved", lambda: len(notified("resolved")) == len(names))
+    assert notified("firing") == Counter(names)

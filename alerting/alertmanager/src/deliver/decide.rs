@@ -11,6 +11,10 @@ use super::notification_log::{Entry, NotifiedAlert};
 use crate::alerts::{Alert, AsOf, End};
 use crate::message::Reason;
 
+/// Nodes that get the first report of a posted alert at the same time each give it a start, and the latest one prevails.
+/// Starts that differ by no more than this therefore belong to the same firing period.
+const SAME_START_MS: i64 = 1000;
+
 /// The alerts of a group, both firing and resolved.
 #[derive(Clone, Copy, Debug)]
 pub struct Group<'a> {
@@ -194,7 +198,7 @@ impl<'a> Now<'a> {
                 Some(it) => {
                     // An alert that was muted, or that was resolved and fires again, is sent again as soon as that is
                     // allowed.
-                    let is_another = it.alert.starts_at > notified.alert.starts_at;
+                    let is_another = has_begun_again(&it.alert, &notified.alert);
                     notified.renotify |= self.is_time_muted || it.is_muted || is_another;
                     became.goes_on.insert(labels.clone(), notified);
                 }
@@ -211,6 +215,13 @@ impl<'a> Now<'a> {
 
         became
     }
+}
+
+/// Returns whether a firing alert is in a later firing period than when it was sent.
+fn has_begun_again(alert: &Alert, notified: &Alert) -> bool {
+    let is_of_rule = alert.end == End::Open;
+    let tolerance_ms = if is_of_rule { 0 } else { SAME_START_MS };
+    alert.starts_at > notified.starts_at.saturating_add(tolerance_ms)
 }
 
 #[cfg(test)]

@@ -116,6 +116,21 @@ fn a_start_that_turns_out_to_be_earlier_is_no_news() {
 }
 
 #[test]
+fn a_posted_alert_to_which_another_node_gave_a_slightly_later_start_is_no_news() {
+    let decide_on = |starts_at, last: Option<&Entry>| {
+        let mut posted = alert("a");
+        posted.alert = Arc::new(Alert { starts_at, end: End::ExpiresAt(60_000), ..Alert::clone(&posted.alert) });
+        let as_of = AsOf { now: 5_000, has_quorum: true };
+        let flush = Flush { number: 1, repeat_flushes: 10, up_since: i64::MIN, rules_known_until: None, as_of };
+        decide(Group { alerts: &[posted], is_time_muted: false }, WEBHOOK, last, flush)
+    };
+    let Decision::Send(first) = decide_on(0, None) else { panic!("the alert is not sent") };
+
+    assert_eq!(shown(&decide_on(1_000, Some(&first.notified))), ".");
+    assert_eq!(shown(&decide_on(1_001, Some(&first.notified))), "new a");
+}
+
+#[test]
 fn other_texts_alone_cause_no_notification_but_come_with_the_next() {
     let first = step(WEBHOOK, None, 1, "a");
     let Decision::Send(first) = first else { panic!("{first:?}") };

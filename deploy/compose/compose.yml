@@ -4,7 +4,7 @@
 name: pharos
 
 x-node: &node
-  image: ${PHAROS_IMAGE:-localhost/pharos:0.3.0}
+  image: ${PHAROS_IMAGE:-localhost/pharos:0.4.0}
   entrypoint:
     - /bin/pharos
     - server

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     /// Each version with its protocol version. Only the last row may be unreleased, so add a row instead of editing one.
-    const VERSIONS: [(&str, u32); 2] = [("0.2.0", 9), ("0.3.0", 10)];
+    const VERSIONS: [(&str, u32); 3] = [("0.2.0", 9), ("0.3.0", 10), ("0.4.0", 11)];
 
     #[test]
     fn a_new_protocol_version_has_a_new_version_number_and_upgrade_notes() {

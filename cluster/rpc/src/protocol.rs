@@ -11,7 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The newest protocol version that this binary supports.
-pub const PROTOCOL: u32 = 10;
+pub const PROTOCOL: u32 = 11;
 
 /// The oldest protocol version that this binary supports, to allow rolling upgrades.
 pub const PROTOCOL_OLDEST: u32 = 1;

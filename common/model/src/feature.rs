@@ -202,4 +202,6 @@ features! {
     BroadcastJoins = 10,
     /// One request probes and runs all small fragments that a query has for a worker.
     SmallFragments = 10,
+    /// Sources record the names of rules that they push, and backfill jobs name what they remove or leave wrong.
+    RepairEvidence = 11,
 }

@@ -79,6 +79,9 @@ pub struct ClusterStatus {
     /// The files and targets that have differed between nodes for a minute. The node fills it in.
     #[serde(default)]
     pub input_problems: Vec<String>,
+    /// The recorded series that a repair has left wrong. The node fills it in.
+    #[serde(default)]
+    pub recording_problems: Vec<String>,
 }
 
 /// The status of the metadata group.
@@ -268,6 +271,7 @@ impl ClusterStatus {
             recommended_partitions: recommended_partitions(planned.into(), topology.active().count()),
             retention_problems: Vec::new(),
             input_problems: Vec::new(),
+            recording_problems: Vec::new(),
         }
     }
 

@@ -24,7 +24,7 @@ pub use pair::{Pair, Slice};
 pub(crate) use sent::Sent;
 pub use settings::{Settings, SourceSettings, SourceTimes};
 pub use source_tracker::{ReportContext, SourceTracker};
-pub use sources::{Repair, Source, SourceState, Sources};
+pub use sources::{PushedName, Repair, Source, SourceState, Sources};
 pub use tracker::{ElectionLog, Tracker};
 pub(crate) use tracker::{Treatment, Verdict};
 

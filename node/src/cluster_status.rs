@@ -20,6 +20,7 @@ use pharos_replica::{empty_message, peer_request};
 use pharos_watch::Latest;
 
 use crate::Node;
+use crate::alerting::late_sources;
 use crate::config::ConfigReport;
 use crate::peers::membership;
 
@@ -43,7 +44,11 @@ impl Node {
         Box::pin(async move {
             let status = self.status_of_groups().await;
             let retention_problems = self.admin.retention_coordinator.report().problems;
-            ClusterStatus { retention_problems, input_problems: self.input_differences.lock().problems(), ..status }
+            let input_problems = self.input_differences.lock().problems();
+            let jobs = self.meta().backfills().latest();
+            let jobs = Vec::from_iter(jobs.iter().map(|job| &**job));
+            let recording_problems = late_sources::problems::of_repairs(&jobs, self.clock().now_ms());
+            ClusterStatus { retention_problems, input_problems, recording_problems, ..status }
         })
     }
 

@@ -52,9 +52,9 @@ def track(nodes, **keys):
         eventually("the limits apply", lambda node=node: b'"source_label":"cluster"' in node.ask("GET", "/api/v1/user_limits")[1], 10)
 
 
-def start(group, pharos, receiver, rules="groups: []", **keys):
+def start(group, pharos, receiver, rules="groups: []", *flags, **keys):
     flag, config = alerting(group, receiver, rules)
-    server = group.pharos(pharos, ADMIN, ONE_PARTITION, "--web.enable-mimir-api", flag, config=config).ready()
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, "--web.enable-mimir-api", flag, *flags, config=config).ready()
     track([server], **{"source_late_after": "6s", **keys})
     return server
 

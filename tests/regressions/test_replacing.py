@@ -72,6 +72,27 @@ def test_loaded_rules_that_read_replaced_series_are_repaired_as_far_as_they_reac
     assert [values(server, name).count(3) for name in ["total", "peak"]] == [10, 19]
 
 
+def test_a_preview_names_each_series_that_would_be_removed_and_the_user_can_keep_some(group, pharos, tmp_path):
+    server, end = group.pharos(pharos, ADMIN, ONE_PARTITION, config=json.dumps(WINDOW)).ready(), now()
+    start = end - 10 * MINUTE
+    write(server, series("orders", range(start - 5 * MINUTE, end, MINUTE), region="eu"))
+    backfill(server, rule_file("g", {"record": "total", "expr": "sum by (region) (orders)"}), start, end)
+    slots = [round(at * 1000) for at, _ in query(server, "total[1d]")[0]["values"]]
+    write(server, series("total", slots, 7.0, cluster="us", job="", instance=""))
+
+    (tmp_path / "rules.yml").write_text(rule_file("g", SUM))
+    command = [pharos, "rules", "backfill", tmp_path / "rules.yml", "--name=", f"--start={start / 1000}", f"--end={end / 1000}", "--replace", f"--url={url(server)}"]
+    named = json.loads(run(*command, "--dry-run", "-o", "json").stdout)["removedSeries"]
+    assert named == {'{__name__="total", cluster="us"}': 10, '{__name__="total", region="eu"}': 10}
+    assert "invalid selector to keep" in run(*command, "--yes", "--keep={").stderr
+    output(*command, "--yes", '--keep={cluster!=""}')
+    assert [values(server, f"total{{{it}}}") for it in ['cluster="us"', 'region="eu"', 'cluster=""']] == [[7] * 10, [], [1] * 10]
+
+    write(server, *(series("total", slots[:1], padding=f"{at}{'x' * 1000}") for at in range(150)))
+    refused = run(*command)
+    assert refused.returncode == 1 and "series that the preview could not name" in refused.stderr, refused.stderr
+
+
 def test_a_replacement_needs_the_admin_api(group, pharos):
     server = group.pharos(pharos).ready()
     status, body = server.ask("POST", "/api/v1/rules/backfills/replace?since=1h&rules=x")

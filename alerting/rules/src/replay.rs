@@ -30,9 +30,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
 
 pub use self::alerting::AlertChange;
-pub use self::claim::MARKER_SHIFT_MS;
+pub use self::claim::{ForeignSeries, MARKER_SHIFT_MS};
 pub use self::comparison::Comparison;
-pub use self::correction::{ChangeCounts, ChangedSeries, Correction, Corrector, Difference};
+pub use self::correction::{ChangeCounts, ChangedSeries, Correction, Corrector, Difference, Kept, KeptReason};
 pub use self::coverage::{Coverage, MissingData, empty_periods};
 pub use self::gaps::{Gap, GapKind, Gaps, IncompletePeriod, IncompleteSlots};
 pub use self::history::{History, Inputs, RangeResult, ReplayError, Steps, StoredSamples, Window};
@@ -178,6 +178,7 @@ impl<'a> Replay<'a> {
         memory: &SliceMemory,
         slice: &mut Slice,
     ) -> Result<(), ReplayError> {
+        rules.iter().for_each(|at| self.abandon_with_inputs(*at));
         let states: Vec<(usize, RuleState)> = rules.iter().map(|at| (*at, take(&mut self.states[*at]))).collect();
         let plan = self.plan;
         let context = &self.context;
@@ -193,6 +194,15 @@ impl<'a> Replay<'a> {
             slice.changes.extend(changes);
         }
         Ok(())
+    }
+
+    /// Abandons a rule if it reads one that has been abandoned.
+    fn abandon_with_inputs(&mut self, at: usize) {
+        let rules = &self.plan.rules;
+        let input = rules[at].reads.keys().find(|read| self.states[**read].abandoned.is_some());
+        if let Some(name) = input.map(|read| rules[*read].rule().name()) {
+            self.states[at].abandoned.get_or_insert_with(|| format!("it reads {name}, which was not repaired"));
+        }
     }
 
     /// Drops the outputs that no later slot reads.

@@ -41,6 +41,9 @@ pub struct Backfill {
     /// Whether the user wants the results without the samples that were not stored during outages.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ignores_outages: bool,
+    /// The selectors of the series that a replacement leaves as they are.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_series: Vec<String>,
     pub progress: BackfillProgress,
 }
 
@@ -87,6 +90,12 @@ pub struct BackfillProgress {
     /// What the job has changed, or would change. A job that only fills in samples has none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<RuleChanges>,
+    /// The number of samples that a preview would remove from each series, as far as the list had room.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub removed_series: BTreeMap<String, u64>,
+    /// The rules whose series may still be wrong after a repair, each with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unrepaired: BTreeMap<String, String>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -1,10 +1,11 @@
 //! Since when each recording rule has had its present definition. An automatic repair leaves older samples alone.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-/// The time at which each fingerprint of a rule was first reported, by tenant. This module does not interpret them.
+/// The time at which each fingerprint of a rule was first reported, by tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleAges(BTreeMap<String, BTreeMap<String, i64>>);
 
@@ -17,6 +18,19 @@ pub struct LoadedRules {
 }
 
 impl RuleAges {
+    /// Returns the fingerprint of a rule, given the hash of what determines its samples.
+    pub fn fingerprint(name: &str, hash: u64) -> String {
+        format!("{name} {hash:016x}")
+    }
+
+    /// Returns whether the tenant has a rule with this name. Nodes that load no rules can tell too.
+    pub fn has_rule(&self, tenant: &str, name: &str) -> bool {
+        let Some(rules) = self.0.get(tenant) else { return false };
+        let later = rules.range::<str, _>((Bound::Included(name), Bound::Unbounded)).map(|(key, _)| key);
+        let mut candidates = later.take_while(|key| key.starts_with(name));
+        candidates.any(|key| key.rsplit_once(' ').is_some_and(|(rule, _)| rule == name))
+    }
+
     pub fn since_ms(&self, tenant: &str, fingerprint: &str) -> Option<i64> {
         self.0.get(tenant)?.get(fingerprint).copied()
     }

@@ -165,7 +165,7 @@ impl State {
         let room = SOURCES_MAX.saturating_sub(all.map(|sources| sources.by_name.len()).sum());
 
         // Only samples create the state, so that it does not return after the deletion of its tenant.
-        let sources = if command.report.as_ref().is_some_and(|report| !report.arrivals.is_empty()) {
+        let sources = if command.report.as_ref().is_some_and(SourceReport::has_samples) {
             self.tenants.entry(tenant).or_default().sources.get_or_insert_default()
         } else {
             self.tenants.get_mut(&tenant)?.sources.as_mut()?

@@ -11,7 +11,7 @@ use pharos_model::{Clock, TenantId, TimeRange, TimestampMs};
 
 use super::elections::{Record, SourceCommand};
 use super::settings::SourceSettings;
-use super::sources::{Arrival, SourceReport, Sources};
+use super::sources::{Arrival, PushedName, SourceReport, Sources};
 use super::tracker::{COMMIT_TIMEOUT, ElectionLog, NAME_BYTES_MAX, commit};
 
 /// Maximum time for which a rule evaluation waits for the log, before it uses the cached state.
@@ -30,6 +30,7 @@ struct Tracked {
     label: String,
     /// What has not been reported yet.
     arrivals: BTreeMap<String, Arrival>,
+    pushed: BTreeMap<String, PushedName>,
     has_overflowed: bool,
     was_turned_away: bool,
     /// The last response of the log.
@@ -69,6 +70,20 @@ impl SourceTracker {
         });
     }
 
+    /// Notes that samples with the names of recording rules have been stored.
+    pub(crate) fn note_pushed<'a>(
+        &self,
+        tenant: &TenantId,
+        settings: &SourceSettings,
+        names: impl IntoIterator<Item = (&'a str, PushedName)>,
+    ) {
+        for (name, pushed) in names {
+            self.with_tenant(tenant, settings, |tracked| {
+                tracked.pushed.entry(name.to_owned()).or_default().merge(pushed)
+            });
+        }
+    }
+
     /// Notes that this node had no capacity for a request, which may have been that of any source.
     pub fn note_overload(&self, tenant: &TenantId, settings: &SourceSettings) {
         self.with_tenant(tenant, settings, |tracked| tracked.was_turned_away = true);
@@ -78,7 +93,8 @@ impl SourceTracker {
     pub fn unreported(&self, is_tracked: impl Fn(&TenantId) -> bool) -> Vec<TenantId> {
         let mut tenants = self.tenants.lock();
         tenants.retain(|tenant, _| is_tracked(tenant));
-        let unreported = tenants.iter().filter(|(_, tracked)| tracked.was_turned_away || !tracked.arrivals.is_empty());
+        let has_news = |it: &Tracked| it.was_turned_away || !it.arrivals.is_empty() || !it.pushed.is_empty();
+        let unreported = tenants.iter().filter(|(_, tracked)| has_news(tracked));
         unreported.map(|(tenant, _)| tenant.clone()).collect()
     }
 
@@ -98,8 +114,10 @@ impl SourceTracker {
             out_of_order_window_ms: context.out_of_order_window_ms,
             is_stalled: take(&mut tracked.was_turned_away) || context.is_stalled,
             has_overflowed: take(&mut tracked.has_overflowed),
+            pushed: take(&mut tracked.pushed),
         });
         let arrivals = report.arrivals.clone();
+        let pushed = report.pushed.clone();
 
         let command = SourceCommand { report: Some(report), ..SourceCommand::default() };
         let committed = self.commit(tenant, settings, command, COMMIT_TIMEOUT).await;
@@ -107,6 +125,7 @@ impl SourceTracker {
             self.with_tenant(tenant, settings, |tracked| {
                 arrivals.iter().for_each(|(name, arrival)| tracked.add(name, *arrival, settings));
             });
+            self.note_pushed(tenant, settings, pushed.iter().map(|(name, pushed)| (name.as_str(), *pushed)));
         }
         committed.map(drop)
     }

@@ -3,6 +3,7 @@
 //! It is part of the state of [`Elections`](super::Elections), and changes only by reports. Those carry the time and the
 //! settings, so all replicas decide alike. `docs/format/sources.md` describes the encoding.
 
+mod pushed;
 mod repair;
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use std::collections::BTreeMap;
 use pharos_model::TimestampMs;
 use prost::Message;
 
+pub use self::pushed::PushedName;
 use self::repair::Backlog;
 pub use self::repair::Repair;
 use super::settings::SourceTimes;
@@ -41,6 +43,9 @@ pub struct Sources {
     pub repair: Option<Repair>,
     #[prost(int64, tag = "9")]
     next_repair_ms: TimestampMs,
+    /// The names of recording rules that senders have pushed.
+    #[prost(btree_map = "string, message", tag = "10")]
+    pub pushed: BTreeMap<String, PushedName>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -96,6 +101,14 @@ pub(super) struct SourceReport {
     /// Whether the node has left out sources for lack of room.
     #[prost(bool, tag = "8")]
     pub has_overflowed: bool,
+    #[prost(btree_map = "string, message", tag = "9")]
+    pub pushed: BTreeMap<String, PushedName>,
+}
+
+impl SourceReport {
+    pub(super) fn has_samples(&self) -> bool {
+        !self.arrivals.is_empty() || !self.pushed.is_empty()
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -201,6 +214,7 @@ impl Sources {
             }
         }
 
+        self.add_pushed(report.pushed);
         if has_overflowed {
             self.overflowed_ms = Some(now_ms);
         }

@@ -331,7 +331,7 @@ impl Receiver {
         let settle = move || {
             let PendingAppend { sent, rejections, scratch, sources } = &mut waiting;
             if let Some(sources) = sources {
-                sources.note(scratch.stored_by_source(&sources.settings.label, sent, &outcome));
+                scratch.note_sources(sources, sent, &outcome);
             }
             let (batch, again) = receiver.decoder.map_results(sent, &outcome, rejections, scratch)?;
             *sent = again;

@@ -1,5 +1,6 @@
 //! The settings of a tenant that apply while its requests are decoded.
 
+use std::fmt;
 use std::sync::Arc;
 
 use pharos_model::{LabelSet, TenantId, TimeRange};
@@ -27,11 +28,18 @@ pub struct HaRules {
     pub tracker: Arc<Tracker>,
 }
 
-#[derive(Debug)]
 pub struct SourceRules {
     pub tenant: TenantId,
     pub settings: SourceSettings,
     pub tracker: Arc<SourceTracker>,
+    /// Returns whether a recording rule of the tenant has this name.
+    pub is_recorded: Box<dyn Fn(&str) -> bool + Send + Sync>,
+}
+
+impl fmt::Debug for SourceRules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SourceRules").field("settings", &self.settings).finish_non_exhaustive()
+    }
 }
 
 impl SourceRules {

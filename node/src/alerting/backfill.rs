@@ -1,7 +1,9 @@
 //! Fills in or replaces the history of recording rules. A job and its progress are in the metadata, and the leader of the
 //! partition to which the job hashes runs it.
 
+mod changes;
 mod fill;
+mod foreign;
 mod pass;
 mod plan;
 mod replace;
@@ -38,6 +40,7 @@ pub struct Request<'a> {
     pub ignores_expiry: bool,
     pub ignores_deletions: bool,
     pub ignores_outages: bool,
+    pub kept_series: Vec<String>,
 }
 
 /// Starts a job that computes all loaded recording rules of a tenant again, from `from_ms` until now, and replaces what
@@ -58,6 +61,7 @@ pub async fn repair(app: &App, tenant: &TenantId, id: &str, from_ms: TimestampMs
         ignores_expiry: false,
         ignores_deletions: false,
         ignores_outages: false,
+        kept_series: Vec::new(),
         progress: BackfillProgress { next_ms: start_ms, ..BackfillProgress::default() },
     };
     app.node.meta().change_backfill(BackfillChange::Create(Arc::new(job))).await.map(drop)
@@ -65,7 +69,8 @@ pub async fn repair(app: &App, tenant: &TenantId, id: &str, from_ms: TimestampMs
 
 /// Validates a request, and returns its job and warnings about it. Nothing is stored yet.
 pub async fn prepare(app: &Arc<App>, request: Request<'_>) -> Result<(Backfill, Vec<String>), ReplayRefused> {
-    let Request { tenant, file, rules, range, mode, ignores_expiry, ignores_deletions, ignores_outages } = request;
+    let Request { tenant, file, rules, range, mode, ignores_expiry, ignores_deletions, ignores_outages, kept_series } =
+        request;
     let RuleSet { groups, not_loaded } = RuleSet::uploaded(app, &tenant, file, Arc::clone(&rules)).await?;
 
     let id = random_bytes().map_err(|error| ReplayError::Unavailable(error.to_string()))?;
@@ -82,6 +87,7 @@ pub async fn prepare(app: &Arc<App>, request: Request<'_>) -> Result<(Backfill, 
         ignores_expiry,
         ignores_deletions,
         ignores_outages,
+        kept_series,
         progress: BackfillProgress { next_ms: range.start_ms, ..BackfillProgress::default() },
     };
 

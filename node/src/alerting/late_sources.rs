@@ -2,4 +2,5 @@
 
 pub(super) mod alert;
 mod hold;
+pub(crate) mod problems;
 pub(crate) mod repair;

@@ -52,7 +52,10 @@ impl SourceMonitor {
     /// Returns what a write request of the tenant needs to note its sources.
     pub fn rules(&self, tenant: &TenantId) -> Option<Arc<SourceRules>> {
         let settings = self.limits.source_settings(tenant)?;
-        Some(Arc::new(SourceRules { tenant: tenant.clone(), settings, tracker: self.tracker.clone() }))
+        let ages = self.local.cluster.meta().rule_ages();
+        let owner = tenant.clone();
+        let is_recorded = Box::new(move |name: &str| ages.has_rule(owner.as_str(), name));
+        Some(Arc::new(SourceRules { tenant: tenant.clone(), settings, tracker: self.tracker.clone(), is_recorded }))
     }
 
     /// Notes that this node had no capacity for a push, so that the time does not count against the tenant's sources.

@@ -1,7 +1,8 @@
 //! Finds what must change for the stored series of a rule to equal its results. It changes nothing itself.
 //!
 //! Invariants: only samples at the rule's own slots change, and only at slots whose evaluation has succeeded on complete
-//! input. Any subset of the changes can be applied, and the rest is then found again.
+//! input. No series changes that another server may have written, and a repair removes nothing. Any subset of the
+//! changes can be applied, and the rest is then found again.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -26,8 +27,38 @@ pub struct Correction {
     /// The numbers of values that appear, change and disappear. Staleness markers do not count.
     pub counts: ChangeCounts,
     pub example: Option<Difference>,
-    /// A stored sample that the rule does not return, but that may have another writer.
-    pub kept: Option<(LabelSet, TimestampMs)>,
+    /// The number of values that disappear from each series.
+    pub removed: Vec<(LabelSet, u64)>,
+    pub kept: Option<Kept>,
+}
+
+/// A sample that stays although it differs from the results, because it may have another writer.
+#[derive(Debug)]
+pub struct Kept {
+    pub reason: KeptReason,
+    pub labels: LabelSet,
+    pub ts: TimestampMs,
+}
+
+/// If several reasons apply, the first is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KeptReason {
+    /// The rule has another result for a series that another server may have written.
+    Contested,
+    /// The rule does not return the sample and probably wrote it, but nobody has confirmed that.
+    Unconfirmed,
+    /// The rule does not return the series, which another server may have written.
+    Foreign,
+    /// The rule does not return the sample, and its series has samples at other times nearby.
+    OtherTimes,
+}
+
+impl Correction {
+    fn keep(&mut self, reason: KeptReason, labels: &LabelSet, ts: TimestampMs) {
+        if self.kept.as_ref().is_none_or(|kept| reason < kept.reason) {
+            self.kept = Some(Kept { reason, labels: labels.clone(), ts });
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -136,6 +167,13 @@ impl<'a> Corrector<'a> {
         stored: &[(TimestampMs, Point)],
         correction: &mut Correction,
     ) {
+        if self.claim.foreign.may_include(labels) {
+            if let Some((reason, ts)) = difference_of_foreign(range, computed, stored) {
+                correction.keep(reason, labels, ts);
+            }
+            return;
+        }
+
         let interval_ms = self.steps.interval_ms;
         let stored_times: Vec<TimestampMs> = stored.iter().map(|(ts, _)| *ts).collect();
         let is_slot = |ts: &TimestampMs| range.contains(*ts) && (ts - range.start_ms) % interval_ms == 0;
@@ -143,6 +181,7 @@ impl<'a> Corrector<'a> {
 
         let mut added = Vec::new();
         let mut changed = Vec::new();
+        let mut removed = 0;
         for ts in slots.into_iter().filter(|ts| self.may_change(labels, *ts)) {
             let result = sample_at(computed, ts);
             let value = result.filter(|point| !is_marker(point));
@@ -166,10 +205,12 @@ impl<'a> Corrector<'a> {
                         // The series must still end with a marker, or its previous value would linger.
                         let is_open = result.is_some() || self.follows_value(labels, stored, &stored_times, ts);
                         changed.push((at, (is_open && at == ts).then(marker)));
-                        correction.counts.removed += 1;
+                        removed += 1;
                         correction.example.get_or_insert_with(|| difference(old));
+                    } else if self.claim.seems_own(labels, ts, &stored_times) {
+                        correction.keep(KeptReason::Unconfirmed, labels, ts);
                     } else if !self.claim.is_shared(labels, ts) {
-                        correction.kept.get_or_insert_with(|| (labels.clone(), ts));
+                        correction.keep(KeptReason::OtherTimes, labels, ts);
                     }
                 }
                 _ if is_recorded_nearby(stored, ts, interval_ms) => {}
@@ -187,6 +228,8 @@ impl<'a> Corrector<'a> {
             }
         }
 
+        correction.counts.removed += removed;
+        correction.removed.extend((removed > 0).then(|| (labels.clone(), removed)));
         correction.added.extend((!added.is_empty()).then(|| OutputSeries { labels: labels.clone(), samples: added }));
         correction
             .changed
@@ -215,6 +258,21 @@ impl<'a> Corrector<'a> {
             self.may_change(labels, *at) && outputs.any(|it| it.is_surplus(self.claim, labels, *at, times));
         !is_marker(point) && !is_removed
     }
+}
+
+/// Returns how and when a series that another server may have written first differs from the results.
+fn difference_of_foreign(
+    range: TimeRange,
+    computed: &[(TimestampMs, Point)],
+    stored: &[(TimestampMs, Point)],
+) -> Option<(KeptReason, TimestampMs)> {
+    let is_value = |(ts, point): &&(TimestampMs, Point)| range.contains(*ts) && !is_marker(point);
+    if computed.is_empty() {
+        return stored.iter().find(is_value).map(|(ts, _)| (KeptReason::Foreign, *ts));
+    }
+
+    let differs = |(ts, point): &&(TimestampMs, Point)| !sample_at(stored, *ts).is_some_and(|old| is_same(old, point));
+    computed.iter().filter(is_value).find(differs).map(|(ts, _)| (KeptReason::Contested, *ts))
 }
 
 /// Returns the stored sample of a slot and its time. An earlier backfill may have stored it behind a staleness marker.

@@ -191,9 +191,8 @@ pub(super) fn slots_lacking(planned: &PlannedRule, window: Window, gap: Gap) -> 
     }
 
     // After the outage, the live rule has read the same hole, and a repair only adds late samples to that.
-    let is_repair = planned.claim.as_ref().is_some_and(|claim| claim.is_automatic);
     let window = match window {
-        Window::Moving(_) if is_repair => Window::Moving(TimeRange::new(read.end_ms, read.end_ms)),
+        Window::Moving(_) if planned.is_in_repair() => Window::Moving(TimeRange::new(read.end_ms, read.end_ms)),
         _ => window,
     };
     slots_reading(planned, window, gap.range)

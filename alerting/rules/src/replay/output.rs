@@ -32,11 +32,11 @@ impl Output {
         sample_at(&self.series[*self.indexes.get(labels)?].samples, ts).filter(|point| !is_marker(point))
     }
 
-    /// Returns whether the stored sample of a series at `ts` is the rule's own, although the rule has not returned it.
+    /// Returns whether the stored sample of a series at `ts` is to be removed, because the rule has not returned it.
     /// `stored` has the ascending times of the series' samples.
     pub(super) fn is_surplus(&self, claim: &Claim, labels: &LabelSet, ts: TimestampMs, stored: &[TimestampMs]) -> bool {
         let is_evaluated = self.range.contains(ts) && self.failed.binary_search(&ts).is_err();
-        is_evaluated && self.value(labels, ts).is_none() && claim.owns(labels, ts, stored)
+        is_evaluated && self.value(labels, ts).is_none() && claim.may_remove(labels, ts, stored)
     }
 }
 

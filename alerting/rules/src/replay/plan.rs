@@ -84,6 +84,11 @@ impl PlannedRule {
         self.read_for_ms.is_some()
     }
 
+    /// Returns whether the rule is part of a repair, which nobody watches.
+    pub(super) fn is_in_repair(&self) -> bool {
+        self.claim.as_ref().is_some_and(|claim| claim.is_automatic)
+    }
+
     pub(super) fn offset_ms(&self) -> i64 {
         self.group.group.query_offset_ms.unwrap_or(0)
     }

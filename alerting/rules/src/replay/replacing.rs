@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use pharos_model::{TimeRange, TimestampMs};
 
-use super::claim::{Claim, Writer};
+use super::claim::{Claim, ForeignSeries, Writer};
 use super::history::History;
 use super::plan::{FILE_LIMITS, Plan, REPLACING_LIMITS, Request, reach_ms};
 use crate::configured_group::ConfiguredGroup;
@@ -26,6 +26,8 @@ pub struct Replacing {
     pub begun_ms: TimestampMs,
     /// Whether this is a repair, of which nobody sees a preview.
     pub is_automatic: bool,
+    /// These series stay as they are.
+    pub foreign: Arc<ForeignSeries>,
 }
 
 impl Plan {
@@ -35,12 +37,14 @@ impl Plan {
         since_ms: impl Fn(&ConfiguredGroup, &Rule) -> TimestampMs,
         history: &dyn History,
     ) -> Result<Self, String> {
-        let own = recording_rules(&replacing.groups);
+        let mut own = recording_rules(&replacing.groups);
+        // A loaded rule that cannot be planned has recorded nothing, and must not keep the others from being repaired.
+        own.retain(|writer| !replacing.is_automatic || history.inputs(writer.rule().source()).is_ok());
         if !replacing.is_automatic && own.len() > FILE_LIMITS.rules {
             return Err(format!("there are more than {} rules: split the file", FILE_LIMITS.rules));
         }
 
-        let (readers, others) = split_readers(&own, without(recording_rules(&replacing.loaded), &own), history)?;
+        let (readers, others) = split_readers(&own, without(recording_rules(&replacing.loaded), &own), history);
         let groups = [with_only(&own), with_only(&readers)].concat();
 
         let interval_ms = groups.iter().map(|group| group.interval_ms).max().unwrap_or(0);
@@ -53,8 +57,9 @@ impl Plan {
         for (at, rule) in plan.rules.iter_mut().enumerate() {
             let siblings = planned.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, writer)| writer);
             let rivals = siblings.chain(&others).filter(|it| it.rule().name() == rule.rule().name()).cloned().collect();
-            rule.claim =
-                Some(Arc::new(Claim { owner: planned[at].clone(), rivals, is_automatic: replacing.is_automatic }));
+            let owner = planned[at].clone();
+            let foreign = Arc::clone(&replacing.foreign);
+            rule.claim = Some(Arc::new(Claim { owner, rivals, is_automatic: replacing.is_automatic, foreign }));
             rule.start_ms = rule.start_ms.max(since_ms(&rule.group, rule.rule()).min(replacing.range.end_ms + 1));
             rule.end_ms = replacing.end_ms.min(replacing.range.end_ms);
         }
@@ -115,17 +120,13 @@ fn without(mut loaded: Vec<Writer>, own: &[Writer]) -> Vec<Writer> {
 }
 
 /// Divides the `candidates` into those that read one of `own`, directly or through each other, and the rest.
-fn split_readers(
-    own: &[Writer],
-    candidates: Vec<Writer>,
-    history: &dyn History,
-) -> Result<(Vec<Writer>, Vec<Writer>), String> {
+fn split_readers(own: &[Writer], candidates: Vec<Writer>, history: &dyn History) -> (Vec<Writer>, Vec<Writer>) {
     let mut selectors = Vec::new();
     for candidate in &candidates {
-        let rule = candidate.rule();
-        let inputs = history.inputs(rule.source()).map_err(|error| format!("rule {}: {error}", rule.name()))?;
         // A federated rule cannot be replayed, because it reads other tenants.
-        selectors.push(if candidate.group.group.source_tenants.is_empty() { inputs.selectors } else { Vec::new() });
+        let inputs = history.inputs(candidate.rule().source()).ok();
+        let inputs = inputs.filter(|_| candidate.group.group.source_tenants.is_empty());
+        selectors.push(inputs.map(|inputs| inputs.selectors).unwrap_or_default());
     }
 
     let mut is_reader = vec![false; candidates.len()];
@@ -143,7 +144,7 @@ fn split_readers(
         let chosen = candidates.iter().zip(&is_reader).filter(|(_, is_reader)| **is_reader == wanted);
         chosen.map(|(writer, _)| writer.clone()).collect()
     };
-    Ok((part(true), part(false)))
+    (part(true), part(false))
 }
 
 /// Returns the groups of the `writers`, which are in the order of their files, without their other rules.

@@ -33,6 +33,8 @@ pub(super) struct RuleState {
     alerts: Alerts,
     /// The series that the rule has written and not marked stale.
     open: Vec<LabelSet>,
+    /// Why a repair evaluates the rule no further.
+    pub abandoned: Option<String>,
 }
 
 #[derive(Debug)]
@@ -92,11 +94,19 @@ impl<'a> Evaluator<'a> {
         };
 
         let mut parts = Parts::new(slots, if planned.needs_instant_queries { 1 } else { usize::MAX });
-        while let Some((part, result)) = parts.next(query).await {
+        let mut next_step = 0;
+        while done.state.abandoned.is_none()
+            && let Some((part, result)) = parts.next(query).await
+        {
             match result {
-                Ok(result) => self.apply(slots.part(part), result, &mut done).await?,
+                Ok(result) => self.apply(slots.part(part.clone()), result, &mut done).await?,
                 Err(ReplayError::Failed(error)) => {
                     self.count(slots.at(part.start), Err(RuleError::Store(error)), &mut done.state);
+                }
+                // Its other slots would probably fail too, each after an expensive query.
+                Err(ReplayError::TooLarge(error)) if planned.is_in_repair() => {
+                    done.state.abandoned = Some(error);
+                    break;
                 }
                 // The live rule may have other limits, so its result at this slot is unknown.
                 Err(ReplayError::TooLarge(error)) => {
@@ -104,8 +114,14 @@ impl<'a> Evaluator<'a> {
                 }
                 Err(error) => return Err(error),
             }
+            next_step = part.end;
         }
 
+        if let Some(error) = done.state.abandoned.clone() {
+            for step in next_step..slots.count {
+                self.count(slots.at(step), Err(RuleError::Store(error.clone())), &mut done.state);
+            }
+        }
         Ok(done)
     }
 

@@ -24,7 +24,7 @@ pub(super) fn group(file: &str, keys: &str) -> Arc<ConfiguredGroup> {
 }
 
 /// Plans `vector(1)`, and a metric name with an optional `offset Nm` or `@ N`. A selector reads five minutes. Evaluates
-/// only plain names, to the stored samples at exactly each step.
+/// only plain names, to the stored samples at exactly each step. `huge` exceeds a limit, and `invalid` cannot be planned.
 #[derive(Debug, Default)]
 pub(super) struct TestHistory(pub Vec<OutputSeries>);
 
@@ -36,6 +36,7 @@ impl History for TestHistory {
             ["vector(1)"] => {
                 return Ok(Inputs { selectors: Vec::new(), needs_instant_queries: false, windows: Vec::new() });
             }
+            ["invalid"] => return Err("invalid".to_owned()),
             [name, "offset", minutes] => (name, Window::Moving(until(-number(minutes) * MINUTE_MS))),
             [name, "@", seconds] => (name, Window::Pinned(until(number(seconds) * 1000))),
             _ => (expression, Window::Moving(until(0))),
@@ -47,6 +48,9 @@ impl History for TestHistory {
     }
 
     fn query<'a>(&'a self, name: &'a str, steps: Steps, _: Overlay) -> BoxFuture<'a, Result<RangeResult, ReplayError>> {
+        if name == "huge" {
+            return Box::pin(ready(Err(ReplayError::TooLarge("too many samples".to_owned()))));
+        }
         let selected: Vec<_> = self.0.iter().filter(|series| series.labels.get(METRIC_NAME) == Some(name)).collect();
         let elements = |step: usize| {
             let samples = selected.iter().map(|series| sample_at(&series.samples, steps.at(step)));

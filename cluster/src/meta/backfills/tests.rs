@@ -53,6 +53,23 @@ fn protocol_10_keeps_outages_the_mode_of_a_job_and_the_age_of_each_rule_that_has
 }
 
 #[test]
+fn protocol_11_keeps_the_names_of_rules_and_what_a_job_removes_or_leaves_wrong() {
+    let mut state = State::default();
+    for command in include_str!("protocol-11.jsonl").lines() {
+        state.apply_command(serde_json::from_str(command).unwrap());
+    }
+
+    let state = State::from_json(&state.to_json()).unwrap();
+    assert_eq!(state.rule_ages.since_ms("a", &crate::meta::RuleAges::fingerprint("job:sum", 255)), Some(1000));
+    let names = ["job:sum", "job:sum 2", "job", "job:sum ", "job:sums", ""];
+    assert_eq!(names.map(|name| state.rule_ages.has_rule("a", name)), [true, true, false, false, false, false]);
+    assert!(!state.rule_ages.has_rule("b", "job:sum"));
+    let Backfill { kept_series, progress, .. } = &**state.backfills.get("a", "1").unwrap();
+    assert_eq!(*kept_series, ["s"]);
+    assert_eq!((progress.removed_series[r#"{__name__="r"}"#], &*progress.unrepaired["r"]), (3, "too large"));
+}
+
+#[test]
 fn a_report_cannot_move_a_job_backwards_revive_it_or_reach_another_tenant() {
     let mut jobs = Backfills::clone(&checkpoint().backfills);
     for (tenant, id, next_ms) in [("a", "1", 4999), ("a", "2", 7000), ("b", "1", 7000)] {

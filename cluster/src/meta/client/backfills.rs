@@ -30,6 +30,9 @@ impl MetaClient {
         if matches!(&change, BackfillChange::Create(job) if job.has_options()) {
             self.require(Feature::ReplacedSamples)?;
         }
+        if matches!(&change, BackfillChange::Create(job) if !job.kept_series.is_empty()) {
+            self.require(Feature::RepairEvidence)?;
+        }
         self.change(Command::ChangeBackfill(change)).await?;
         self.read_backfills().await
     }
@@ -40,7 +43,7 @@ impl MetaClient {
     }
 
     pub async fn record_rules(&self, loaded: LoadedRules) -> Result<(), MetaError> {
-        self.require(Feature::ReplacedSamples)?;
+        self.require(Feature::RepairEvidence)?;
         self.change(Command::RecordRules(loaded)).await.map(drop)
     }
 

@@ -259,3 +259,25 @@ fn the_record_and_the_state_of_protocol_10_are_read() {
     assert_eq!(state(), Some(("us".to_owned(), 205_000, CatchingUp)));
     assert_eq!(elections.sources()[0].1.unrepaired_from_ms(), Some(900));
 }
+
+#[test]
+fn the_record_and_the_state_of_protocol_11_have_the_pushed_names() {
+    let elections = Elections::decode(include_bytes!("state-11.bin")).unwrap();
+    let pushed = || elections.sources()[0].1.pushed["r"];
+    assert_eq!((pushed().with_source_ms, pushed().without_source_ms), (Some(100), None));
+
+    elections.apply(include_bytes!("record-11.bin"));
+    assert_eq!((pushed().with_source_ms, pushed().without_source_ms), (Some(100), Some(60)));
+}
+
+#[test]
+fn a_pushed_name_is_reported_again_after_a_failure() {
+    let node = Node::new();
+    let pushed = super::PushedName { with_source_ms: Some(1), without_source_ms: None };
+    node.tracker.note_pushed(&TenantId::anonymous(), &node.settings, [("r", pushed)]);
+    for is_down in [true, false] {
+        node.log.is_down.store(is_down, Ordering::Relaxed);
+        node.report();
+    }
+    assert_eq!(node.sources().pushed["r"], pushed);
+}

@@ -1,22 +1,21 @@
-//! Finds the times that each source has stored with a batch. It runs only for tenants that have a `source_label`.
+//! Finds the times that each source has stored with a batch, and the names of recording rules among its series. It runs
+//! only for tenants that have a `source_label`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_append::{AppendOutcome, SamplePosition};
 use pharos_model::TimeRange;
+use pharos_model::labels::METRIC_NAME;
 
 use super::{SampleOrigins, Scratch};
-use crate::receive::labels::RepeatedLabel;
+use crate::ha::PushedName;
+use crate::receive::SourceRules;
+use crate::receive::labels::{RepeatedLabel, value_of};
 use crate::wire::Reader;
 
 impl Scratch {
-    /// Returns the first and the last stored timestamp for each value of a label. Series without it have an empty one.
-    pub(in crate::receive) fn stored_by_source(
-        &self,
-        label: &str,
-        sent: &SampleOrigins,
-        outcome: &AppendOutcome,
-    ) -> BTreeMap<&str, TimeRange> {
+    /// Notes the first and the last stored timestamp of each source, and the series that a rule may record too.
+    pub(in crate::receive) fn note_sources(&self, rules: &SourceRules, sent: &SampleOrigins, outcome: &AppendOutcome) {
         let stale = outcome.unknown_handles.iter().map(|at| SamplePosition::Known(*at));
         let unstored: BTreeSet<_> = outcome.rejected.iter().map(|(position, _)| *position).chain(stale).collect();
         let known = sent.known.iter().enumerate().map(|(at, origin)| (SamplePosition::Known(at), origin));
@@ -32,16 +31,23 @@ impl Scratch {
         let mut last_series = u32::MAX;
         let mut repeated = RepeatedLabel::default();
         let mut source = "";
+        let mut recorded_name = None;
+        let mut pushed = BTreeMap::<&str, PushedName>::new();
         for (position, origin) in known.chain(fresh) {
             if !unstored.is_empty() && unstored.contains(&position) {
                 continue;
             }
             if origin.series != last_series {
                 last_series = origin.series;
-                source = repeated.value_of(self.fields_of(origin.series), label);
+                let fields = self.fields_of(origin.series);
+                source = repeated.value_of(fields, &rules.settings.label);
+                recorded_name = Some(value_of(fields, METRIC_NAME)).filter(|name| (rules.is_recorded)(name));
             }
 
             let ts = self.samples[origin.sample as usize].ts;
+            if let Some(name) = recorded_name {
+                pushed.entry(name).or_default().add(source, ts);
+            }
             let at = TimeRange { start_ms: ts, end_ms: ts };
             match &mut run {
                 Some((name, range)) if std::ptr::eq(*name, source) || *name == source => *range = range.union(at),
@@ -50,7 +56,9 @@ impl Scratch {
         }
 
         run.into_iter().for_each(add);
-        stored
+        // A report that has the late samples must have these too.
+        rules.tracker.note_pushed(&rules.tenant, &rules.settings, pushed);
+        rules.note(stored);
     }
 
     fn fields_of(&self, series: u32) -> &[u8] {

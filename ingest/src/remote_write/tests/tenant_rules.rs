@@ -24,7 +24,12 @@ impl Bench {
         let tracker = Arc::new(SourceTracker::new(Arc::new(MemoryLog::default()), self.clock.clone()));
         let times = SourceTimes { late_after_ms: 120_000 };
         let settings = SourceSettings { label: "cluster".into(), sources_max: 10, times };
-        Arc::new(SourceRules { tenant: TenantId::anonymous(), settings, tracker })
+        Arc::new(SourceRules {
+            tenant: TenantId::anonymous(),
+            settings,
+            tracker,
+            is_recorded: Box::new(|name| name == "r"),
+        })
     }
 
     fn values(&self) -> Vec<f64> {
@@ -34,7 +39,7 @@ impl Bench {
 
 /// Reports, and returns the progress of each source and the oldest late timestamp, relative to `NOW_MS`.
 async fn reported(rules: &SourceRules) -> (String, Option<i64>) {
-    let SourceRules { tenant, settings, tracker } = rules;
+    let SourceRules { tenant, settings, tracker, .. } = rules;
     tracker.report(tenant, settings, ReportContext { out_of_order_window_ms: 0, is_stalled: false }).await.unwrap();
     let sources = tracker.read(tenant, settings).await.unwrap();
     let progress: Vec<_> = sources.iter().map(|(name, it, _)| format!("{name} {}", it.progress_ms - NOW_MS)).collect();
@@ -211,6 +216,27 @@ async fn only_stored_samples_count_for_their_source_also_through_the_cache() {
     let round = vec![of("eu", 5_000, 1.0), of("us", -70_000, 1.0), of("us", -80_000, 7.0), of("us", -1_000, 7.0)];
     bench.send_under(&rules, round).await.unwrap_err();
     assert_eq!(reported(&sources).await, ("eu 0, us -8000".to_owned(), Some(-70_000)));
+}
+
+#[tokio::test]
+async fn stored_series_with_the_name_of_a_rule_are_reported_with_and_without_a_source() {
+    let bench = Bench::new();
+    let sources = bench.source_rules();
+    let rules = TenantRules { sources: Some(sources.clone()), ..TenantRules::default() };
+    let of = |name, ts: i64, value| series(&[("__name__", name), ("cluster", "eu")], &[(NOW_MS + ts, value)]);
+    let pushed = async || {
+        reported(&sources).await;
+        let state = sources.tracker.read(&sources.tenant, &sources.settings).await.unwrap();
+        let times = |it: &crate::ha::PushedName| [it.with_source_ms, it.without_source_ms].map(|ts| Some(ts? - NOW_MS));
+        Vec::from_iter(state.pushed.iter().map(|(name, it)| (name.clone(), times(it))))
+    };
+
+    bench.send_under(&rules, vec![series(&[("__name__", "r")], &[(NOW_MS - 5, 1.0)])]).await.unwrap();
+    assert_eq!(pushed().await, [("r".to_owned(), [None, Some(-5)])]);
+
+    bench.store.0.lock().refuse = Some((7.0, RejectReason::TooOld));
+    bench.send_under(&rules, vec![of("m", 0, 1.0), of("r", -9, 1.0), of("r", -1, 7.0)]).await.unwrap_err();
+    assert_eq!(pushed().await, [("r".to_owned(), [Some(-9), Some(-5)])]);
 }
 
 #[tokio::test]

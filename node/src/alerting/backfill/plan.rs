@@ -9,6 +9,7 @@ use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::{Group, Rule};
 use pharos_rules::replay::{Plan, Replacing, ReplayError, Request};
 
+use super::foreign;
 use super::rule_ages::fingerprint;
 use crate::App;
 use crate::alerting::replay::{ClusterHistory, loaded_groups, parse};
@@ -44,8 +45,10 @@ pub(super) async fn remaining(
         groups_of_file(app, job).await?
     };
     let range = TimeRange::new(next_ms, app.clock.now_ms().max(job.end_ms));
+    let foreign = Arc::new(foreign::series(app, tenant, job).await?);
+    let is_automatic = job.is_repair();
     let replacing =
-        Replacing { groups, loaded, range, end_ms: job.end_ms, begun_ms: job.start_ms, is_automatic: job.is_repair() };
+        Replacing { groups, loaded, range, end_ms: job.end_ms, begun_ms: job.start_ms, is_automatic, foreign };
 
     let ages = app.node.meta().rule_ages();
     let since_ms = |group: &ConfiguredGroup, rule: &Rule| {

@@ -5,33 +5,26 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
-use pharos_cluster::meta::{BackfillMode, RuleChanges};
+use pharos_cluster::meta::{BackfillMode, BackfillProgress};
 use pharos_maintenance::replacement::ReplaceFailure;
 use pharos_model::histogram::packed::PackedHistogram;
-use pharos_model::time::rfc3339;
 use pharos_model::vector::Point;
 use pharos_model::{LabelSet, TimestampMs};
-use pharos_rules::replay::{
-    ChangeCounts, ChangedSeries, Correction, Corrector, Difference, PlannedRule, ReplayError, Slice,
-};
+use pharos_rules::replay::{ChangeCounts, ChangedSeries, Corrector, KeptReason, PlannedRule, ReplayError, Slice};
 use pharos_storage::record::{NewValue, ReplacedSeries};
 
 use super::pass::{Pass, StoredSlice};
-use super::write;
+use super::{changes, write};
 use crate::alerting::replay::StoredGaps;
 
-/// Maximum number of rules whose changes are listed by name. Those of the others are added up.
-const NAMED_RULES_MAX: usize = 100;
 /// Changes are collected up to this size, because each replacement costs a data file in each partition.
 const BATCH_BYTES_MAX: usize = 8 << 20;
-const NAME_CHARS_MAX: usize = 200;
-const EXAMPLE_CHARS_MAX: usize = 300;
 
 pub(super) async fn store_slice(
     pass: &Pass<'_>,
     slice: &Slice,
     gaps: &mut StoredGaps,
-    changes: &mut Vec<RuleChanges>,
+    progress: &mut BackfillProgress,
 ) -> Result<StoredSlice, ReplayError> {
     let skipped_slots = pass.skipped_slots(gaps).await?;
     let mut batch = Batch::default();
@@ -41,16 +34,25 @@ pub(super) async fn store_slice(
 
     for output in &slice.outputs {
         let mut corrector = Corrector::new(pass.plan, output, &slice.outputs, &skipped_slots);
-        while let Some(correction) = corrector.next_part(pass.history).await? {
-            warning = warning.or_else(|| correction.kept.as_ref().map(kept_warning));
-            count(changes, corrector.rule(), &correction);
+        let planned = corrector.rule();
+        while let Some(correction) = skip_in_repair(pass, planned, progress, corrector.next_part(pass.history).await)? {
+            if let Some(kept) = &correction.kept {
+                let text = changes::describe_kept(kept);
+                if pass.job.is_repair() && matches!(kept.reason, KeptReason::Contested | KeptReason::Unconfirmed) {
+                    changes::note_unrepaired(&mut progress.unrepaired, planned, &text);
+                }
+                warning.get_or_insert(text);
+            }
+            changes::count(&mut progress.changes, planned, &correction);
             if pass.job.mode == BackfillMode::Preview {
+                changes::name_removed(&mut progress.removed_series, &correction);
                 continue;
             }
 
-            has_changed_input |= corrector.rule().is_read() && correction.counts != ChangeCounts::default();
+            has_changed_input |= planned.is_read() && correction.counts != ChangeCounts::default();
             let added = correction.added.iter().flat_map(|series| series.labelled_samples());
-            samples += write::store(pass.app.node.router(), pass.tenant, added).await?;
+            let stored = write::store(pass.app.node.router(), pass.tenant, added).await;
+            samples += skip_in_repair(pass, planned, progress, stored)?;
             for series in correction.changed {
                 batch.add(series);
                 if batch.bytes >= BATCH_BYTES_MAX {
@@ -62,6 +64,22 @@ pub(super) async fn store_slice(
 
     samples += batch.apply(pass).await?;
     Ok(StoredSlice { samples, skipped_slots, warning, remark: None, has_changed_input })
+}
+
+/// Lets a repair go on after a lasting failure of one rule, as if that step had found nothing to do.
+fn skip_in_repair<T: Default>(
+    pass: &Pass<'_>,
+    planned: &PlannedRule,
+    progress: &mut BackfillProgress,
+    result: Result<T, ReplayError>,
+) -> Result<T, ReplayError> {
+    match result {
+        Err(ReplayError::Failed(reason)) if pass.job.is_repair() => {
+            changes::note_unrepaired(&mut progress.unrepaired, planned, &reason);
+            Ok(T::default())
+        }
+        result => result,
+    }
 }
 
 /// Changes of stored samples that have not been applied yet.
@@ -105,51 +123,4 @@ fn new_value(point: Option<Point>) -> Option<NewValue> {
         Some(Point::Float(value)) => Some(NewValue::Float(value.to_bits())),
         Some(Point::Histogram(histogram)) => PackedHistogram::try_from(&*histogram).ok().map(NewValue::Histogram),
     }
-}
-
-/// Adds a correction to the bounded list of a job's changes.
-fn count(list: &mut Vec<RuleChanges>, planned: &PlannedRule, correction: &Correction) {
-    if correction.counts == ChangeCounts::default() {
-        return;
-    }
-
-    let mut rule = shortened(planned.rule().name(), NAME_CHARS_MAX);
-    let mut file = shortened(&planned.group.file, NAME_CHARS_MAX);
-    if list.len() >= NAMED_RULES_MAX && list.iter().all(|known| known.rule != rule || known.file != file) {
-        rule.clear();
-        file.clear();
-    }
-    let at = list.iter().position(|known| known.rule == rule && known.file == file).unwrap_or(list.len());
-    if at == list.len() {
-        list.push(RuleChanges { rule, file, ..RuleChanges::default() });
-    }
-
-    let changes = &mut list[at];
-    changes.added += correction.counts.added;
-    changes.replaced += correction.counts.replaced;
-    changes.removed += correction.counts.removed;
-    if let Some(difference) = correction.example.as_ref().filter(|_| changes.example.is_empty()) {
-        changes.example = shortened(&describe(difference), EXAMPLE_CHARS_MAX);
-    }
-}
-
-fn describe(Difference { labels, ts, stored, computed }: &Difference) -> String {
-    let text = |point: &Point| match point {
-        Point::Float(value) => format!("{value:?}"),
-        Point::Histogram(histogram) => format!("a histogram with the count {:?}", histogram.count),
-    };
-    let computed = computed.as_ref().map_or_else(|| "nothing".to_owned(), text);
-    format!("{} becomes {computed} at {} in {labels}", text(stored), rfc3339(*ts))
-}
-
-fn kept_warning((labels, ts): &(LabelSet, TimestampMs)) -> String {
-    format!(
-        "stored samples that the rules do not return were kept, because their series also have samples at other \
-         timestamps. One is at {} in {labels}",
-        rfc3339(*ts)
-    )
-}
-
-fn shortened(text: &str, chars_max: usize) -> String {
-    text.chars().take(chars_max).collect()
 }

@@ -1,5 +1,6 @@
 //! Records in the metadata since when each recording rule has had its definition, so that a repair replaces only what
-//! that definition has recorded. Only the tenants with a `source_label` get repairs, and need this.
+//! that definition has recorded. From then on, all nodes also notice if a sender pushes the name of the rule. Only the
+//! tenants with a `source_label` get repairs, and need this.
 //!
 //! Invariant: a rule is recorded only after it was loaded, so its age is never overstated.
 
@@ -7,7 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_cluster::meta::LoadedRules;
+use pharos_cluster::meta::{LoadedRules, RuleAges};
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
 use pharos_model::{Feature, TenantId};
@@ -25,10 +26,10 @@ use crate::App;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Identifies what determines the samples of a rule. It is stored, so it must be the same in every release.
+/// Identifies what determines the samples of a rule. It is stored, so a change makes every rule count as new.
 ///
 /// It covers all `loaded` rules that may write the same samples. Once one of those is gone, a repair would otherwise
-/// take its samples for this rule's, and remove them.
+/// take its samples for this rule's.
 pub(super) fn fingerprint(loaded: &[Arc<ConfiguredGroup>], configured: &ConfiguredGroup, rule: &Rule) -> String {
     let mut writers = BTreeSet::new();
     for other in loaded.iter().filter(|other| may_share_slots(configured, other)) {
@@ -39,7 +40,7 @@ pub(super) fn fingerprint(loaded: &[Arc<ConfiguredGroup>], configured: &Configur
 
     let mut text = definition(configured, rule);
     text.extend(writers);
-    format!("{:016x}", XxHash64::oneshot(0, text.as_bytes()))
+    RuleAges::fingerprint(rule.name(), XxHash64::oneshot(0, text.as_bytes()))
 }
 
 fn definition(configured: &ConfiguredGroup, rule: &Rule) -> String {
@@ -67,7 +68,7 @@ async fn run((app, led): (Arc<App>, Arc<OwnedPartitions>)) {
     let mut computed = HashMap::new();
     loop {
         pharos_tick::tick(CHECK_INTERVAL).await;
-        if app.node.cluster.supports(Feature::ReplacedSamples) {
+        if app.node.cluster.supports(Feature::RepairEvidence) {
             record_changes(&app, &led, &mut computed).await;
         }
     }

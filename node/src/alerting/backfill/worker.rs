@@ -14,7 +14,7 @@ use pharos_model::{Feature, ReadScope, TenantId, TimeRange, metrics};
 use pharos_query::QueryOptions;
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_rules::manager::Leadership;
-use pharos_rules::replay::{IncompletePeriod, Plan, Replay, ReplayError};
+use pharos_rules::replay::{IncompletePeriod, Replay, ReplayError};
 use pharos_watch::Latest;
 use prometheus::{IntCounter, IntGauge};
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ use tracing::{info, warn};
 use super::fill::{DISPLACED_WARNING, RECORDED_WARNING};
 use super::pass::Pass;
 use super::retries::{PAUSE_MIN, STALL_MAX, Stalls};
-use super::{fill, plan, replace, rule_ages, skipped};
+use super::{changes, fill, plan, replace, rule_ages, skipped};
 use crate::App;
 use crate::alerting::replay::{ClusterHistory, context, on_own_thread, start_recording_outages};
 
@@ -157,7 +157,10 @@ impl Worker {
     async fn work(&self, job: &Backfill, progress: &mut BackfillProgress) -> Result<(), ReplayError> {
         let app = &*self.app;
         let tenant = TenantId::new(&job.tenant).map_err(|error| ReplayError::Failed(error.to_string()))?;
-        let history = ClusterHistory::new(app, tenant.clone(), query_options(app, &tenant)).for_backfill();
+        let mut history = ClusterHistory::new(app, tenant.clone(), query_options(app, &tenant)).for_backfill();
+        if job.is_repair() && self.stalls.lock().is_stuck(&job.tenant, &job.id, progress.next_ms, Instant::now()) {
+            history = history.blaming_slow_rules();
+        }
         let turn_ends = Instant::now() + TURN;
 
         for _ in 0..PASSES_MAX {
@@ -192,23 +195,23 @@ impl Worker {
         while let Some(slice) = replay.next_slice().await? {
             let range = TimeRange::new(progress.next_ms, slice.end_ms);
             // A slice that fails is counted when it is repeated.
-            let mut changes = progress.changes.clone();
+            let mut counted = progress.clone();
             let stored = if job.mode == BackfillMode::Fill {
                 fill::store_slice(pass, &slice, range, &mut gaps).await?
             } else {
-                replace::store_slice(pass, &slice, &mut gaps, &mut changes).await?
+                replace::store_slice(pass, &slice, &mut gaps, &mut counted).await?
             };
             if stored.has_changed_input {
                 end = PassEnd::ReadersAreBehind;
             }
 
             self.samples.inc_by(stored.samples);
-            self.replaced.inc_by(replaced_samples(job, &changes) - replaced_samples(job, &progress.changes));
+            self.replaced.inc_by(replaced_samples(job, &counted.changes) - replaced_samples(job, &progress.changes));
+            *progress = counted;
             progress.next_ms = slice.end_ms + 1;
             progress.samples += stored.samples;
-            progress.changes = changes;
             progress.error.clear();
-            record_missing_results(progress, &resumed, plan, &replay, &stored.skipped_slots.periods(plan, range));
+            record_missing_results(progress, &resumed, pass, &replay, &stored.skipped_slots.periods(plan, range));
             record_warning(progress, stored.warning.or(history.warnings().into_iter().next()), stored.remark);
 
             self.report(job, progress).await?;
@@ -225,6 +228,10 @@ impl Worker {
             progress.skipped_evaluations = 0;
             progress.skipped.clear();
         }
+        if !self.app.node.cluster.supports(Feature::RepairEvidence) {
+            progress.removed_series.clear();
+            progress.unrepaired.clear();
+        }
 
         let change = BackfillChange::Report { tenant: job.tenant.clone(), id: job.id.clone(), progress };
         let changed = self.app.node.meta().change_backfill(change).await;
@@ -236,10 +243,11 @@ impl Worker {
 fn record_missing_results(
     progress: &mut BackfillProgress,
     resumed: &BackfillProgress,
-    plan: &Plan,
+    pass: &Pass<'_>,
     replay: &Replay<'_>,
     periods: &[IncompletePeriod],
 ) {
+    let Pass { job, plan, .. } = *pass;
     for period in periods {
         progress.skipped_evaluations += period.evaluations;
         skipped::add(&mut progress.skipped, plan, period);
@@ -251,6 +259,9 @@ fn record_missing_results(
         let Some(error) = &counts.last_error else { continue };
         progress.failed_evaluations += counts.failures;
         progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()));
+        if job.is_repair() {
+            changes::note_unrepaired(&mut progress.unrepaired, planned, error);
+        }
     }
 
     if progress.failed_evaluations == progress.skipped_evaluations

@@ -34,6 +34,8 @@ pub(crate) struct ClusterHistory {
     warnings: Mutex<BTreeSet<Warning>>,
     hidden: Arc<HiddenSeries>,
     is_backfill: bool,
+    /// Converts the error of a query with one step.
+    instant_error: fn(QueryError) -> ReplayError,
 }
 
 impl ClusterHistory {
@@ -48,12 +50,18 @@ impl ClusterHistory {
             warnings: Mutex::default(),
             hidden: Arc::default(),
             is_backfill: false,
+            instant_error: replay_error,
         }
     }
 
     /// Makes queries fail if a remote store does not respond, because a second backfill does not correct a stored result.
     pub(crate) fn for_backfill(self) -> Self {
         Self { is_backfill: true, ..self }
+    }
+
+    /// Takes a single evaluation that times out or finds no memory for one that is too large, instead of trying again.
+    pub(crate) fn blaming_slow_rules(self) -> Self {
+        Self { instant_error: range_error, ..self }
     }
 
     /// Returns the warnings of the queries so far, with those about their input first.
@@ -68,7 +76,7 @@ impl ClusterHistory {
             options.overlay = Some(Arc::new(RuleOverlay { outputs: overlay, hidden }));
         }
         if steps.count == 1 {
-            return self.engine.instant(&self.tenant, text, steps.start_ms, options).await.map_err(replay_error);
+            return self.engine.instant(&self.tenant, text, steps.start_ms, options).await.map_err(self.instant_error);
         }
         options.max_samples = Some(self.engine.options().max_samples.min(RANGE_SAMPLES_MAX));
         let step = Duration::from_millis(steps.interval_ms.unsigned_abs());

@@ -1,10 +1,11 @@
 //! `pharos rules backfill`: starts, follows, lists and cancels backfill jobs.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use serde::Deserialize;
 use serde_json::Value;
@@ -46,6 +47,8 @@ struct Job {
     mode: Option<String>,
     #[serde(default)]
     changes: Vec<RuleChanges>,
+    #[serde(default)]
+    removed_series: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -74,6 +77,14 @@ pub(super) fn command() -> Command {
         .arg(file.requires("range").help("A rule file. Its alerting rules are ignored."))
         .args(request::args())
         .arg(switch("replace").requires("file").help("Also replace the stored samples that differ, after a preview."))
+        .arg(
+            Arg::new("keep")
+                .long("keep")
+                .value_name("SELECTOR")
+                .action(ArgAction::Append)
+                .requires("replace")
+                .help("Leave the matching series as they are, such as those that another server has recorded."),
+        )
         .args(confirm::args().map(|arg| arg.requires("replace")))
         .arg(switch("ignore-expired").requires("file").help(
             "Trust times whose samples were imported again after they expired, or that an earlier release stored.",
@@ -111,6 +122,7 @@ pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<
 async fn run_file(client: &Client, file: &Path, matches: &ArgMatches) -> anyhow::Result<()> {
     let mut form = request::file_form(matches, file, file)?;
     form.extend(request::options(matches, &["since", "start", "end"]));
+    form.extend(matches.get_many::<String>("keep").into_iter().flatten().map(|selector| ("keep", selector.clone())));
     for (flag, parameter) in IGNORE_FLAGS {
         form.extend(matches.get_flag(flag).then(|| (parameter, "true".to_owned())));
     }
@@ -158,6 +170,14 @@ async fn preview(
     if !job.rule_error.is_empty() {
         eprint_line(&job.rule_error);
     }
+
+    let removed: u64 = job.changes.iter().map(|changes| changes.removed).sum();
+    let unnamed = removed.saturating_sub(job.removed_series.values().sum());
+    ensure!(
+        unnamed == 0,
+        "{unnamed} samples would be removed from series that the preview could not name. Nothing was changed. Use a \
+         shorter range or fewer rules, or pass --yes to remove them unseen"
+    );
     Ok(job)
 }
 
@@ -203,7 +223,14 @@ fn print_changes(job: &Job) -> anyhow::Result<()> {
         [rule.to_owned(), file.clone(), added.to_string(), replaced.to_string(), removed.to_string(), example.clone()]
     };
     let table = section(["RULE", "FILE", "ADDED", "REPLACED", "REMOVED", "EXAMPLE"], job.changes.iter().map(row));
-    Ok(print_line(format_args!("\n{}", table.as_deref().unwrap_or("No sample was found to differ.")))?)
+    print_line(format_args!("\n{}", table.as_deref().unwrap_or("No sample was found to differ.")))?;
+
+    let rows = job.removed_series.iter().map(|(series, samples)| [samples.to_string(), series.clone()]);
+    if let Some(table) = section(["REMOVED", "SERIES"], rows) {
+        let hint = "If another server has recorded some of these series, pass --keep with a selector for them.";
+        print_line(format_args!("\n{table}\n\n{hint}"))?;
+    }
+    Ok(())
 }
 
 async fn status(client: &Client, id: &str) -> anyhow::Result<Value> {

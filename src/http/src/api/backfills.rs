@@ -45,6 +45,7 @@ async fn start(app: &Arc<App>, tenant: TenantId, params: &Params, mode: Backfill
     let ignores_expiry = params.flag("ignore_expired")?;
     let ignores_deletions = params.flag("ignore_deleted")?;
     let ignores_outages = params.flag("ignore_outages")?;
+    let kept_series = params.all("keep").filter(|_| mode != BackfillMode::Fill).map(str::to_owned).collect();
 
     let request = backfill::Request {
         tenant,
@@ -55,6 +56,7 @@ async fn start(app: &Arc<App>, tenant: TenantId, params: &Params, mode: Backfill
         ignores_expiry,
         ignores_deletions,
         ignores_outages,
+        kept_series,
     };
     let (job, warnings) = backfill::prepare(app, request).await?;
     let job = Arc::new(job);
@@ -122,6 +124,8 @@ fn status(job: &Backfill, jobs: &Backfills) -> Value {
         "skippedEvaluations": progress.skipped_evaluations,
         "skipped": progress.skipped.iter().map(period).collect::<Vec<_>>(),
         "changes": progress.changes,
+        "removedSeries": progress.removed_series,
+        "unrepaired": progress.unrepaired,
         "ruleError": progress.rule_error,
         "error": progress.error,
     })

@@ -1,3 +1,4 @@
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use pharos_model::clock::ManualClock;
@@ -5,7 +6,7 @@ use pharos_model::clock::ManualClock;
 use super::*;
 use crate::configured_group::ConfiguredGroup;
 use crate::replay::test_history::{MINUTE_MS, TestHistory, group};
-use crate::replay::{Context, Gap, GapKind, Gaps, Replacing, Replay};
+use crate::replay::{Context, ForeignSeries, Gap, GapKind, Gaps, Replacing, Replay};
 
 const FIRST_MS: i64 = 100 * MINUTE_MS;
 const COPY: &str = "rules: [{record: r, expr: m}]";
@@ -33,6 +34,10 @@ struct Job {
     gaps: Vec<Gap>,
     /// Samples of `r` at other times than its slots.
     off_slots: Vec<(TimestampMs, Point)>,
+    foreign: Arc<ForeignSeries>,
+    /// What the last run has kept, and the number of failures and the last error of each of its rules.
+    kept: RefCell<Option<KeptReason>>,
+    failures: RefCell<Vec<(u64, Option<String>)>>,
 }
 
 impl Job {
@@ -45,6 +50,7 @@ impl Job {
             end_ms: FIRST_MS + 6 * MINUTE_MS,
             begun_ms: range.start_ms,
             is_automatic: self.is_automatic,
+            foreign: Arc::clone(&self.foreign),
         };
         Plan::for_replacing(&replacing, |_, _| self.since_ms, history).unwrap()
     }
@@ -63,10 +69,12 @@ impl Job {
             Context { history: &history, clock: &clock, external_labels: LabelSet::empty(), external_url: "".into() };
 
         let mut replay = Replay::new(&plan, context);
+        let mut reasons = Vec::new();
         while let Some(slice) = replay.next_slice().await.unwrap() {
             for output in &slice.outputs {
                 let mut corrector = Corrector::new(&plan, output, &slice.outputs, &incomplete);
-                while let Some(Correction { added, changed, .. }) = corrector.next_part(&history).await.unwrap() {
+                while let Some(Correction { added, changed, kept, .. }) = corrector.next_part(&history).await.unwrap() {
+                    reasons.extend(kept.map(|kept| kept.reason));
                     for (ts, new) in changed.into_iter().flat_map(|series| series.samples) {
                         assert!(result.remove(&ts).is_some(), "{ts} is not stored");
                         result.extend(new.map(|new| (ts, new)));
@@ -77,6 +85,8 @@ impl Job {
                 }
             }
         }
+        self.kept.replace(reasons.into_iter().min());
+        self.failures.replace(replay.counts().map(|counts| (counts.failures, counts.last_error.clone())).collect());
         result.into_iter().collect()
     }
 
@@ -101,10 +111,49 @@ async fn the_slots_in_the_range_end_up_as_the_live_rule_would_have_left_them() {
 }
 
 #[tokio::test]
-async fn a_repair_removes_no_sample_at_the_aligned_slots_that_a_sender_may_use_too() {
+async fn a_repair_replaces_values_but_removes_no_sample() {
     let repair = Job { is_automatic: true, ..Job::default() };
     repair.check(COPY, "________", "11111111", "11111111").await;
+    assert_eq!(repair.kept.take(), Some(KeptReason::Unconfirmed));
     repair.check(COPY, "22222222", "11121111", "12222221").await;
+    assert_eq!(repair.kept.take(), None);
+}
+
+#[tokio::test]
+async fn no_job_changes_a_series_that_another_server_may_have_written() {
+    let names = || BTreeSet::from(["r".to_owned()]);
+    for is_automatic in [true, false] {
+        let job = |foreign: ForeignSeries| Job { is_automatic, foreign: Arc::new(foreign), ..Job::default() };
+        let same = job(ForeignSeries { without_source: names(), ..ForeignSeries::default() });
+        for (input, reason) in
+            [("2222____", Some(KeptReason::Contested)), ("________", Some(KeptReason::Foreign)), ("11_11111", None)]
+        {
+            same.check(COPY, input, "11_11111", "11_11111").await;
+            assert_eq!(same.kept.take(), reason, "{input}");
+        }
+
+        let other = ForeignSeries { source_label: "cluster".into(), with_source: names(), ..ForeignSeries::default() };
+        job(other).check(COPY, "22222222", "11111111", "12222221").await;
+        let named = ForeignSeries { selectors: vec![vec![Matcher::equal(METRIC_NAME, "r")]], ..Default::default() };
+        job(named).check(COPY, "2222____", "11111111", "11111111").await;
+    }
+}
+
+#[tokio::test]
+async fn a_repair_skips_a_broken_rule_and_its_readers_and_corrects_the_others() {
+    let rules = "rules: [{record: a, expr: huge}, {record: b, expr: a}, {record: c, expr: b}, \
+                 {record: d, expr: invalid}, {record: r, expr: m}]";
+    let repair = Job { is_automatic: true, ..Job::default() };
+    repair.check(rules, "22222222", "11111111", "12222221").await;
+
+    let failed = |count: u64, error: &str| (count, Some(error.to_owned()));
+    let expected = [
+        failed(6, "too many samples"),
+        failed(10, "it reads a, which was not repaired"),
+        failed(15, "it reads b, which was not repaired"),
+        (0, None),
+    ];
+    assert_eq!(repair.failures.take(), expected);
 }
 
 #[tokio::test]
@@ -161,8 +210,10 @@ fn a_repair_plans_more_rules_than_a_file_may_have() {
     let planned = |is_automatic: bool| {
         let range = TimeRange::new(FIRST_MS, FIRST_MS + MINUTE_MS);
         let loaded = groups.clone();
+        let groups = groups.clone();
+        let foreign = Arc::default();
         let replacing =
-            Replacing { groups: groups.clone(), loaded, range, end_ms: range.end_ms, begun_ms: FIRST_MS, is_automatic };
+            Replacing { groups, loaded, range, end_ms: range.end_ms, begun_ms: FIRST_MS, is_automatic, foreign };
         Plan::for_replacing(&replacing, |_, _| 0, &TestHistory::default()).map(|plan| plan.rules.len())
     };
     assert_eq!(planned(true), Ok(1001));

@@ -14,6 +14,7 @@ mod rule;
 
 mod config;
 mod process;
+mod recorded;
 mod run;
 mod sender;
 mod servers;

@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::plan::Plan;
+use super::recorded;
 use super::rule::{EVALUATION_SECONDS, INSTANCES, Rule};
 use super::servers::RECEIVER_URL;
 
@@ -62,6 +63,10 @@ fn rules(plan: &Plan, revision: u8) -> Value {
             let rules = earlier.into_iter().chain([alert]).collect();
             groups.push(group(format!("{rule:?}{number}"), rules));
         }
+    }
+    if plan.sender_records {
+        groups
+            .push(json!({"name": recorded::NAME, "rules": [{"record": recorded::NAME, "expr": recorded::EXPRESSION}]}));
     }
     json!({"groups": groups})
 }

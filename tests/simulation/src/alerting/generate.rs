@@ -50,6 +50,7 @@ pub(super) fn generate(seed: u64) -> Plan {
         seconds: ended + TAIL_SECONDS,
         rules,
         chains_span_groups: false,
+        sender_records: false,
         symptoms: Vec::new(),
         faults,
     };

@@ -23,6 +23,9 @@ pub(super) struct Plan {
     /// Whether a recording rule that an alert reads has a group of its own, which another node may evaluate.
     #[serde(default)]
     pub chains_span_groups: bool,
+    /// Whether the sender pushes the results of a recording rule that the cluster has too.
+    #[serde(default)]
+    pub sender_records: bool,
     pub symptoms: Vec<Symptom>,
     pub faults: Vec<Fault>,
 }

@@ -12,15 +12,16 @@ use pharos_fs::sim::Sim;
 use pharos_node::Request;
 use pharos_node::flags::ServerFlags;
 use pharos_write::tenant_limits::LIMITS_DOCUMENT;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use tracing::{error_span, info};
 
-use super::config;
 use super::plan::{FaultKind, Plan, State};
 use super::process::{Process, paused_runtime};
 use super::sender::{SOURCE_LABEL, Sender};
 use super::servers::Servers;
 use super::trace::Trace;
+use super::{config, recorded};
 use crate::cluster::{STORAGE_PATH, STORE_URL, Violation, member_flags, parse_flags};
 use crate::harness;
 use crate::host::{BEGAN_MS, SimHost, World};
@@ -94,6 +95,15 @@ fn run_cluster(name: &'static str, plan: &Plan, config_folder: &Path) -> Result<
     }
 
     let trace = cluster.trace.lock().clone();
+    if plan.sender_records {
+        let mut checked = cluster.check_recorded();
+        while checked.is_empty() {
+            cluster.step(now, step)?;
+            now += step;
+            network.block_on(async { sleep_until(cluster.began + now).await });
+        }
+        checked.try_recv().expect("the check has ended")?;
+    }
     Ok(trace)
 }
 
@@ -186,6 +196,16 @@ impl Cluster {
             pushed.expect("no fault has begun");
         });
         Ok(())
+    }
+
+    /// Starts the check of the series that the sender has recorded. Its query has a timeout.
+    fn check_recorded(&self) -> oneshot::Receiver<Result<(), Violation>> {
+        let process = self.processes().next().expect("all faults have ended");
+        let app = process.app().cloned().expect("all faults have ended");
+        let check = Box::pin(recorded::check(app, self.sender.acknowledged.clone()));
+        let (respond, checked) = oneshot::channel();
+        process.spawn(async move { drop(respond.send(check.await)) });
+        checked
     }
 
     /// Lets the sender write to a random node that responds, as through a load balancer.

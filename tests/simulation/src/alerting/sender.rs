@@ -15,6 +15,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::plan::{FaultKind, Plan};
 use super::process::Process;
+use super::recorded;
 use super::rule::{INSTANCES, Rule};
 use crate::cluster::Violation;
 use crate::host::BEGAN_MS;
@@ -31,6 +32,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Sender {
+    /// The times of the scrapes that have been acknowledged.
+    pub acknowledged: Vec<Duration>,
     /// The times of the scrapes that have not been acknowledged.
     queue: VecDeque<Duration>,
     next_scrape: Duration,
@@ -94,7 +97,7 @@ impl Sender {
         };
 
         if is_stored {
-            self.queue.drain(..self.batch.take().unwrap_or_default());
+            self.acknowledged.extend(self.queue.drain(..self.batch.take().unwrap_or_default()));
         }
         self.backoff = if is_stored { Duration::ZERO } else { (2 * self.backoff).clamp(BACKOFF_MIN, BACKOFF_MAX) };
         self.retry_at = now + self.backoff;
@@ -110,7 +113,7 @@ impl Sender {
     pub(super) fn send(&mut self, plan: &Plan, to: &Process, now: Duration) {
         let Some(app) = to.app().cloned() else { return };
         let scrapes = *self.batch.get_or_insert(self.queue.len().min(SCRAPES_PER_REQUEST_MAX));
-        let series = self.queue.iter().take(scrapes).flat_map(|at| scrape(plan, *at)).collect();
+        let series = self.queue.iter().take(scrapes).flat_map(|at| scrape(plan, &app, *at)).collect();
         let body = snap::raw::Encoder::new().compress_vec(&WriteRequest { series }.encode_to_vec());
         let body = body.expect("the request is small");
 
@@ -143,7 +146,7 @@ async fn write(app: Arc<App>, body: Vec<u8>) -> Result<(), WriteError> {
     admission.with_rules(app.tenant_rules(&tenant)).write(body.into()).await.map(drop)
 }
 
-fn scrape(plan: &Plan, at: Duration) -> Vec<Series> {
+fn scrape(plan: &Plan, app: &App, at: Duration) -> Vec<Series> {
     let series = |metric: &str, rule: Rule, instance: usize, value: f64| {
         let instance = instance.to_string();
         let job = rule.name();
@@ -159,6 +162,10 @@ fn scrape(plan: &Plan, at: Duration) -> Vec<Series> {
         if !plan.has_symptom(Rule::HostAbsent, instance, at) {
             all.push(series("up", Rule::HostAbsent, instance, 1.0));
         }
+    }
+    if plan.sender_records && recorded::is_recorded(at) {
+        let samples = vec![Sample { value: recorded::VALUE, timestamp: recorded::slot(app, at) }];
+        all.push(Series { samples, ..series(recorded::NAME, Rule::DiskFull, 0, 0.0) });
     }
     all
 }

@@ -37,6 +37,7 @@ fn findings(reference: &[(u64, &str, bool)], cluster: &Trace) -> Vec<String> {
         seconds: SECONDS,
         rules: Rule::ALL.to_vec(),
         chains_span_groups: false,
+        sender_records: false,
         symptoms: Vec::new(),
         faults: vec![crash(0), crash(1)],
     };

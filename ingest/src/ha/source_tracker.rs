@@ -46,6 +46,8 @@ pub struct ReportContext {
     pub out_of_order_window_ms: i64,
     /// Whether Pharos cannot store all samples.
     pub is_stalled: bool,
+    /// Whether [`Feature::RepairEvidence`](pharos_model::Feature::RepairEvidence) is in effect.
+    pub compares_sources: bool,
 }
 
 impl SourceTracker {
@@ -115,6 +117,7 @@ impl SourceTracker {
             is_stalled: take(&mut tracked.was_turned_away) || context.is_stalled,
             has_overflowed: take(&mut tracked.has_overflowed),
             pushed: take(&mut tracked.pushed),
+            compares_sources: context.compares_sources,
         });
         let arrivals = report.arrivals.clone();
         let pushed = report.pushed.clone();

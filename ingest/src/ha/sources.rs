@@ -103,6 +103,9 @@ pub(super) struct SourceReport {
     pub has_overflowed: bool,
     #[prost(btree_map = "string, message", tag = "9")]
     pub pushed: BTreeMap<String, PushedName>,
+    /// Whether a source that gets through ends the excuse of the others. Replicas of protocol version 10 do not know that.
+    #[prost(bool, tag = "10")]
+    pub compares_sources: bool,
 }
 
 impl SourceReport {
@@ -188,9 +191,15 @@ impl Sources {
         let now_ms = report.now_ms;
         let times = self.times();
 
-        let listened_ms = self.observe(&report);
+        let watched_ms = self.observe(&report);
+        let is_stalled = now_ms < self.stalled_until_ms;
+        let gets_through = |source: &Source| now_ms.saturating_sub(source.progress_ms) <= times.pause_max_ms();
+        let any_gets_through = report.compares_sources && self.by_name.values().any(gets_through);
         for source in self.by_name.values_mut() {
-            source.overdue_ms += listened_ms;
+            // Refusals that recur would otherwise hide a dead sender for ever.
+            if !is_stalled || (any_gets_through && !gets_through(source)) {
+                source.overdue_ms += watched_ms;
+            }
         }
 
         let sources_max = (self.by_name.len() + room).min(usize::try_from(report.sources_max).unwrap_or(usize::MAX));
@@ -222,7 +231,7 @@ impl Sources {
         self.begin_repair_if_due();
     }
 
-    /// Moves the time on, and returns for how much of it Pharos is known to have accepted samples.
+    /// Moves the time on, and returns how much has passed, unless the pause was long enough to be an outage.
     fn observe(&mut self, report: &SourceReport) -> i64 {
         let pause_max_ms = self.times().pause_max_ms();
         let elapsed_ms = report.now_ms - std::mem::replace(&mut self.observed_ms, report.now_ms);
@@ -233,8 +242,7 @@ impl Sources {
             self.stalled_until_ms = self.stalled_until_ms.max(report.now_ms + pause_max_ms);
         }
 
-        let has_listened = (0..=pause_max_ms).contains(&elapsed_ms) && report.now_ms >= self.stalled_until_ms;
-        if has_listened { elapsed_ms } else { 0 }
+        if (0..=pause_max_ms).contains(&elapsed_ms) { elapsed_ms } else { 0 }
     }
 
     /// Takes back the times that a clock has left which was ahead. No source would become late before they have passed.

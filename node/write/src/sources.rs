@@ -12,7 +12,7 @@ use futures::{StreamExt, stream};
 use pharos_append::AppendError;
 use pharos_ingest::ha::{ReportContext, SourceSettings, SourceTracker, Sources};
 use pharos_ingest::receive::SourceRules;
-use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
+use pharos_model::{Clock, Feature, PartitionId, TenantId, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use prometheus::Registry;
 use tracing::debug;
@@ -142,7 +142,11 @@ impl SourceMonitor {
 
     async fn report(&self, tenant: TenantId, is_stalled: bool) {
         let Some(settings) = self.limits.source_settings(&tenant) else { return };
-        let context = ReportContext { out_of_order_window_ms: self.router.window_ms_of(&tenant), is_stalled };
+        let context = ReportContext {
+            out_of_order_window_ms: self.router.window_ms_of(&tenant),
+            is_stalled,
+            compares_sources: self.local.cluster.supports(Feature::RepairEvidence),
+        };
         if let Err(error) = self.tracker.report(&tenant, &settings, context).await {
             self.metrics.failed_reports.inc();
             debug!(%tenant, %error, "cannot report the progress of sources");

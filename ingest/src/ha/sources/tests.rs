@@ -46,7 +46,8 @@ impl Node {
     }
 
     fn report(&self) {
-        let context = ReportContext { out_of_order_window_ms: 3_600_000, is_stalled: self.is_stalled };
+        let context =
+            ReportContext { out_of_order_window_ms: 3_600_000, is_stalled: self.is_stalled, compares_sources: true };
         let reported = self.tracker.report(&TenantId::anonymous(), &self.settings, context).now_or_never().unwrap();
         assert_eq!(reported.is_err(), self.log.is_down.load(Ordering::Relaxed));
     }
@@ -162,6 +163,16 @@ fn a_source_is_not_late_while_its_requests_are_shed() {
     let node = Node::new();
     assert_eq!(node.run_until(600, |_| node.tracker.note_overload(&TenantId::anonymous(), &node.settings)), []);
     assert_eq!(node.run_until(900, |_| {}), [(735, Late)]);
+}
+
+#[test]
+fn refusals_that_recur_do_not_hide_a_dead_source_while_another_gets_through() {
+    let node = Node::new();
+    let changes = node.run_until(600, |now| {
+        node.tracker.note_overload(&TenantId::anonymous(), &node.settings);
+        node.store("eu", now, now);
+    });
+    assert_eq!(changes, [(140, Late)]);
 }
 
 #[test]

@@ -40,7 +40,14 @@ impl Bench {
 /// Reports, and returns the progress of each source and the oldest late timestamp, relative to `NOW_MS`.
 async fn reported(rules: &SourceRules) -> (String, Option<i64>) {
     let SourceRules { tenant, settings, tracker, .. } = rules;
-    tracker.report(tenant, settings, ReportContext { out_of_order_window_ms: 0, is_stalled: false }).await.unwrap();
+    tracker
+        .report(
+            tenant,
+            settings,
+            ReportContext { out_of_order_window_ms: 0, is_stalled: false, compares_sources: true },
+        )
+        .await
+        .unwrap();
     let sources = tracker.read(tenant, settings).await.unwrap();
     let progress: Vec<_> = sources.iter().map(|(name, it, _)| format!("{name} {}", it.progress_ms - NOW_MS)).collect();
     (progress.join(", "), sources.unrepaired_from_ms().map(|ts| ts - NOW_MS))

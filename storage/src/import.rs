@@ -106,7 +106,7 @@ impl Importer {
         let from = *from;
         let to = *to;
         let partition = self.catalog.partition();
-        let key = imported_key(tenant, partition, *window, 0, &block, owner, manifest.version);
+        let key = self.catalog.own_key(imported_key(tenant, partition, *window, 0, &block, owner, manifest.version));
         let resolutions_ms = part.resolutions_ms();
         let key_at =
             |&resolution_ms: &i64| if resolution_ms == 0 { key.clone() } else { downsampled_key(&key, resolution_ms) };

@@ -21,8 +21,8 @@ pub(crate) const SUMMARY_ROOT: &str = "summaries-v1";
 /// The [receipt](crate::receipt) of the store beside the tenants. No tenant can have its name.
 pub(crate) const STORE_RECEIPT_KEY: &str = "v1/@receipt.json";
 
-/// The node and term of the leader that wrote a file. No two leaders have the same value, so they never write the same
-/// key.
+/// The node and term of the leader that wrote a file. No two leaders of a cluster have the same value, so they never write
+/// the same key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WriterTerm {
@@ -67,6 +67,15 @@ pub(crate) fn compacted_key(
     let BlockSpan { start_ms, end_ms } = span;
     let WriterTerm { node, term } = owner;
     format!("{}/data/{start_ms}-{end_ms}-l{level}-v{version}-n{node}-t{term}.parquet", folder(tenant, partition))
+}
+
+/// Returns the key under which one process writes the given data file.
+pub(crate) fn process_key(data_key: &str, process: u64) -> String {
+    let (what, owner) = data_key.rsplit_once("-n").expect("a data file has its owner in its name");
+    // Only a version may follow the level directly.
+    let has_version = what.rsplit('/').next().is_some_and(|name| name.contains("-v"));
+    let version = if has_version { "" } else { "-v0" };
+    format!("{what}{version}-p{process:016x}-n{owner}")
 }
 
 /// Returns the key of a downsampled file of the given data file.

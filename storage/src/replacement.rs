@@ -68,6 +68,7 @@ impl Replacer {
             }
 
             let key = late_key(tenant, self.catalog.partition(), block, HEAD_NAME, self.owner, manifest.version);
+            let key = self.catalog.own_key(key);
             if let Err(error) = self.replace_in_files(&change, &manifest, command, range, &key).await {
                 // The commit may have succeeded despite the error. The next commit finds out.
                 self.catalog.record_uncertain(tenant, [key]);

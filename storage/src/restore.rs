@@ -45,7 +45,7 @@ pub async fn adoptable_version(bucket: &Bucket, tenant: &TenantId, partition: Pa
     Ok(Catalog::of_store(partition, bucket).find_newest(tenant).await?.map_or(0, |found| found.manifest.version))
 }
 
-/// Returns whether two clusters have committed the same version of a manifest, and no adoption has joined them yet.
+/// Returns whether two clusters have changed a manifest side by side, and no adoption has joined their histories yet.
 pub async fn is_forked(bucket: &Bucket, tenant: &TenantId, partition: PartitionId) -> Result<bool, CommitError> {
     let copies = bucket.list(&format!("{}/copies", folder(tenant, partition))).await?;
     // The versions need not be equal, because a backup has only the newest manifest beside those of its forks.

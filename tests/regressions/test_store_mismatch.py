@@ -8,7 +8,7 @@ import zlib
 
 import pytest
 from mocks import STATIC_KEYS, ListedStore, Response, environment, mock_fixture  # noqa: F401
-from nodes import start_with, status, store_flag, store_of, wait_until_shipped
+from nodes import owner_of, start_with, status, store_flag, store_of, wait_until_shipped
 from samples import ADMIN, HOUR, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, series, total, write
 from servers import eventually
 
@@ -155,3 +155,48 @@ def test_two_running_clusters_with_one_id_notice_each_other_and_delete_nothing(g
         write(server, series("m", minutes(69, 70)))
         assert count(server) == 6
     assert all(path.exists() for path in before)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("notices_late", [False, True])
+def test_a_catch_up_after_a_twin_keeps_what_the_original_has_sealed(group, pharos, notices_late):
+    """The release took the twin's higher manifest version for a successor, and deleted the files of the original."""
+    flags = ("--cluster.partitions=2", QUICK_SEALS, store_flag(group))
+
+    def push(server, times):
+        write(server, *(series("m", times, instance=str(instance)) for instance in range(16)))
+
+    def stored(server):
+        return total(server, "count_over_time(m[1d])", START + 4 * HOUR)
+
+    def has_sealed(samples):
+        return metric(original, "pharos_storage_samples_sealed_total") >= samples
+
+    original = group.pharos(pharos, *flags).ready()
+    original.kill()
+    shutil.copytree(original.folder / "data", group.folder / "disk")
+    push(start_with(original).ready(), minutes(0, 80))
+    eventually("blocks are sealed", lambda: has_sealed(16 * 12), 60)
+
+    if notices_late:
+        original.process.send_signal(signal.SIGSTOP)
+    counters = {path: path.read_bytes() for path in store_of(group).glob("state/nodes/*.json")}
+    catch_up = f"--object-store.restore-from={owner_of(store_of(group))}"
+    command = [pharos, "server", "--config.file={folder}/config", "--web.listen-address=127.0.0.1:{port}", *flags, catch_up]
+    twin = group.start([*command, f"--storage.tsdb.path={group.folder}/disk"]).ready()
+    write(twin, series("later", minutes(200, 201)))
+    if notices_late:
+        # This prolongs the seconds in which the original has not read the twin's counter yet.
+        twin.process.send_signal(signal.SIGSTOP)
+        for path, content in counters.items():
+            path.write_bytes(content)
+        original.process.send_signal(signal.SIGCONT)
+
+    push(original, minutes(80, 180))
+    eventually("the original seals or stops", lambda: has_sealed(16 * 100) or "another" in str(status(original)), 60)
+    assert stored(original) == 16 * 180
+
+    twin.kill()
+    original.kill()
+    wait_for_match(start_with(original, catch_up).ready())
+    assert stored(original) == 16 * 180

@@ -115,7 +115,7 @@ impl Adopter {
         Ok(count)
     }
 
-    /// Adopts the manifests of which another cluster has committed a version that this one has committed too.
+    /// Adopts the manifests that another cluster has changed side by side with this one.
     async fn adopt_forked(&self) -> Result<(), RestoreError> {
         let join = |row: ManifestRow| async move {
             let partition = PartitionId(row.partition);

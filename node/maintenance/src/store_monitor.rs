@@ -67,6 +67,7 @@ pub struct StoreMonitor {
     replaced: watch::Sender<Option<String>>,
     /// `None` if the store is inside the storage path, where it is copied together with the rest.
     counter: Option<DiskCounter>,
+    process: u64,
 }
 
 /// The results of the checks.
@@ -110,6 +111,7 @@ impl StoreMonitor {
                 replaced: watch::Sender::new(None),
                 counter: (config.object_store.is_some() && !config.is_only_alertmanager)
                     .then(|| DiskCounter::new(&adopter, process)),
+                process,
                 cluster,
                 adopter,
             };
@@ -137,6 +139,11 @@ impl StoreMonitor {
     /// Returns the store. Its requests fail until it has been verified.
     pub fn bucket(&self) -> &Bucket {
         self.store.guarded()
+    }
+
+    /// Returns the random number that tells this process from one that runs on a copy of its disk.
+    pub fn process(&self) -> u64 {
+        self.process
     }
 
     /// Asks nodes for a sign of life, which needs no quorum, and returns their last ones. Returns none if the store fails

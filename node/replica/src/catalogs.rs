@@ -16,6 +16,7 @@ pub struct Catalogs {
     pointers: Arc<dyn PointerStore>,
     retired_grace_ms: i64,
     fallback: Option<Fallback>,
+    process: u64,
     created: Vec<OnceLock<Arc<Catalog>>>,
 }
 
@@ -29,13 +30,16 @@ pub struct Fallback {
 }
 
 impl Catalogs {
+    /// `process` is a random number, which tells the data files of this process from those of a copy of its disk.
     pub fn new(
         bucket: Bucket,
         pointers: Arc<dyn PointerStore>,
         retired_grace_ms: i64,
         fallback: Option<Fallback>,
+        process: u64,
     ) -> Self {
-        Self { bucket, pointers, retired_grace_ms, fallback, created: vec![OnceLock::new(); PARTITIONS_MAX.into()] }
+        let created = vec![OnceLock::new(); PARTITIONS_MAX.into()];
+        Self { bucket, pointers, retired_grace_ms, fallback, process, created }
     }
 
     /// Returns the object store that all partitions share.
@@ -47,7 +51,8 @@ impl Catalogs {
     /// If no cluster can have this partition.
     pub fn get(&self, id: PartitionId) -> &Arc<Catalog> {
         self.created[usize::from(id.0)].get_or_init(|| {
-            let catalog = Catalog::new(id, self.bucket.clone(), Arc::clone(&self.pointers), self.retired_grace_ms);
+            let catalog = Catalog::new(id, self.bucket.clone(), Arc::clone(&self.pointers), self.retired_grace_ms)
+                .with_process(self.process);
             Arc::new(match &self.fallback {
                 Some(Fallback { files, cache_dir, peers }) => catalog
                     .with_local_cache(Arc::clone(files), cache_dir.join(id.0.to_string()))

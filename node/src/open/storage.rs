@@ -26,7 +26,7 @@ use pharos_replica::{disk_cache, disk_space};
 use pharos_storage::datafile::FileCache;
 use pharos_storage::disk_cache::DiskCacheMetrics;
 use pharos_storage::metrics::StorageMetrics;
-use pharos_storage::object::{Bucket, ObjectMetrics};
+use pharos_storage::object::ObjectMetrics;
 use pharos_storage::partition;
 use pharos_storage::shipping::ShippingContext;
 use pharos_write::pushgateway;
@@ -90,7 +90,7 @@ impl Storage {
         let store_monitor = StoreMonitor::open(config, adopter, phase).await?;
         store_monitor.bucket().remove_abandoned_uploads(cluster.node_id().0, clock.now_ms());
 
-        let local = local_partitions(config, context, &stores, &opened, store_monitor.bucket())?;
+        let local = local_partitions(config, context, &stores, &opened, &store_monitor)?;
         let member = finish_start(config, context, &local, opened).await?;
         Ok(Self { local, member, cluster_dir, clock_file, store_monitor, object_metrics, state_backup, is_restored })
     }
@@ -184,7 +184,7 @@ fn local_partitions(
     NodeContext { host, registry, shares, clock, .. }: &NodeContext,
     stores: &Arc<Stores>,
     OpenedCluster { cluster, member, .. }: &OpenedCluster,
-    bucket: &Bucket,
+    store_monitor: &StoreMonitor,
 ) -> Result<Arc<LocalPartitions>, OpenError> {
     let metrics = StorageMetrics::register(registry)?;
     let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
@@ -204,7 +204,7 @@ fn local_partitions(
         cluster: cluster.clone(),
         locator,
         stores: stores.clone(),
-        catalogs: Catalogs::new(bucket.clone(), pointers, grace_ms, fallback),
+        catalogs: Catalogs::new(store_monitor.bucket().clone(), pointers, grace_ms, fallback, store_monitor.process()),
         cache: Arc::new(
             FileCache::new(shares.index_cache(), metrics.clone())
                 .with_pages(shares.file_cache - shares.index_cache())

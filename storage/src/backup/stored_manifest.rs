@@ -15,7 +15,7 @@ pub(super) struct StoredManifest {
     /// Whether it had a copy or a pointer object.
     pub is_committed: bool,
     text: String,
-    /// The manifests that another cluster has committed in place of versions of this one. A restore joins them.
+    /// The last manifest of each other history, which a cluster with the same ID has committed. A restore joins them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     forks: Vec<Fork>,
 }
@@ -47,13 +47,12 @@ impl StoredManifest {
         partition: PartitionId,
     ) -> Result<Option<Self>, BackupError> {
         let catalog = Catalog::of_store(partition, bucket);
-        let Some(found) = catalog.find_newest(tenant).await? else { return Ok(None) };
+        let Some(mut found) = catalog.find_newest(tenant).await? else { return Ok(None) };
 
         let mut forks = Vec::new();
-        for pointer in found.forks(None) {
+        let pointers = found.forks(None);
+        for (pointer, files) in Box::pin(catalog.join_forks(&mut found.manifest, pointers)).await? {
             let bytes = catalog.read_bytes(&pointer).await?;
-            let fork = decode(&bytes, &pointer)?;
-            let files = catalog.files_of_fork(&found.manifest, &fork).await?.into_iter().cloned().collect();
             forks.push(Fork { key: pointer.key, text: String::from_utf8_lossy(&bytes).into_owned(), files });
         }
 
@@ -117,10 +116,10 @@ impl StoredManifest {
         for Fork { key, text, files } in &self.forks {
             let fork = Manifest::decode(text.as_bytes(), crc32fast::hash(text.as_bytes()));
             let fork = fork.map_err(|source| CommitError::Manifest { key: key.clone(), source })?;
-            // Successive versions of a fork list the same files.
-            let is_new = |file: &&FileEntry| manifest.all_files().all(|known| known.key != file.key);
-            let files: Vec<_> = files.iter().filter(is_new).collect();
-            manifest.join_fork(&fork, &files);
+            // Release 0.3.0 has recorded each version of a fork, and they list the same files.
+            let mut unknown = manifest.unknown_files(&fork);
+            unknown.retain(|file| files.contains(file));
+            manifest.join_fork(&fork, &unknown);
         }
         Ok(manifest)
     }

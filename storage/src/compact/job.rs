@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pharos_model::{BlockSpan, PartitionId, TenantId, TimestampMs};
+use pharos_model::{BlockSpan, TenantId, TimestampMs};
 
 use super::CompactError;
 use crate::datafile::FileSummary;
@@ -10,7 +10,7 @@ use crate::keys::{
     ENDED_HEAD, SEVERAL_BLOCKS, compacted_key, downsampled_key, imported_key, is_ended, is_imported, late_key,
     rewritten_key, shard_key,
 };
-use crate::manifest::{FileEntry, Manifest, WriterTerm, imported_span, logical_files};
+use crate::manifest::{Catalog, FileEntry, Manifest, WriterTerm, imported_span, logical_files};
 use crate::seal::file_entry;
 
 /// The files to compact, all taken from one version of the manifest.
@@ -30,6 +30,7 @@ pub(super) struct Job {
 impl Job {
     /// Creates a job. The head neither holds nor accepts samples before `closed_until_ms`.
     pub(super) fn new(
+        catalog: &Catalog,
         manifest: &Arc<Manifest>,
         files: Vec<FileEntry>,
         level: u8,
@@ -39,16 +40,16 @@ impl Job {
     ) -> Self {
         let end_ms = files.iter().map(|file| file.end_ms).max().expect("a merge has files");
         let span = BlockSpan::new(files[0].start_ms, end_ms);
-        let partition = PartitionId(manifest.partition);
+        let partition = catalog.partition();
         let version = manifest.version;
 
         if files[0].resolution_ms > 0 {
             let key = if level == files[0].level {
                 rewritten_key(&files[0].key, files[0].resolution_ms, owner, version)
             } else if files[0].is_imported() {
-                imported_key(tenant, partition, span, level, SEVERAL_BLOCKS, owner, version)
+                catalog.own_key(imported_key(tenant, partition, span, level, SEVERAL_BLOCKS, owner, version))
             } else {
-                compacted_key(tenant, partition, span, level, owner, version)
+                catalog.own_key(compacted_key(tenant, partition, span, level, owner, version))
             };
             return Self { manifest: Arc::clone(manifest), files, level, begun_keys: Vec::new(), key, owner, span };
         }
@@ -67,6 +68,7 @@ impl Job {
         } else {
             compacted_key(tenant, partition, span, level, owner, version)
         };
+        let key = catalog.own_key(key);
         Self { manifest: Arc::clone(manifest), files, level, begun_keys: Vec::new(), key, owner, span }
     }
 

@@ -113,7 +113,7 @@ impl Compactor {
     ) -> Result<Compacted, CompactError> {
         let Inputs { opened, level, shard_bytes, charge } = self.open_inputs(manifest, planned).await?;
         let files = planned.files[..opened.len()].to_vec();
-        let mut job = Job::new(manifest, files, level, tenant, owner, closed_until_ms);
+        let mut job = Job::new(&self.catalog, manifest, files, level, tenant, owner, closed_until_ms);
 
         let compacted = match self.write(&mut job, opened, shard_bytes).await {
             Ok(output) => self.commit(tenant, &job, output, owner).await,

@@ -34,6 +34,7 @@ use self::publish::Published;
 pub use self::publish::newer_version;
 use super::{Freshness, Manifest, ManifestError, ManifestFormat, ManifestPointer, PointerError, PointerStore};
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
+use crate::keys::process_key;
 use crate::object::{Bucket, ObjectError};
 use crate::read::ReadError;
 
@@ -97,6 +98,7 @@ pub struct Catalog {
     local_cache: Option<Arc<LocalCache>>,
     peers: Option<Arc<dyn ManifestPeers>>,
     change_log: ChangeLog,
+    process: Option<u64>,
 }
 
 impl Catalog {
@@ -115,6 +117,7 @@ impl Catalog {
             local_cache: None,
             peers: None,
             change_log: ChangeLog::default(),
+            process: None,
         }
     }
 
@@ -128,6 +131,18 @@ impl Catalog {
     #[must_use]
     pub fn with_peers(self, peers: Arc<dyn ManifestPeers>) -> Self {
         Self { peers: Some(peers), ..self }
+    }
+
+    /// Puts a random number of this process into the keys of new data files. A copy of the disk leads with the same node ID
+    /// and term, and would otherwise overwrite them.
+    #[must_use]
+    pub fn with_process(self, process: u64) -> Self {
+        Self { process: Some(process), ..self }
+    }
+
+    /// Returns the key under which this process writes a data file.
+    pub(crate) fn own_key(&self, key: String) -> String {
+        self.process.map(|process| process_key(&key, process)).unwrap_or(key)
     }
 
     /// Returns the bytes of the manifest that `pointer` refers to, if they are in the local cache.

@@ -1,3 +1,5 @@
+mod twins;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -87,7 +87,7 @@ impl LateFlusher {
 
         let head = LateFiles { partition: &self.partition, tenant, flushed, owner, version, damage: self.damage };
         let name = flushed.name();
-        let key_of = |span| late_key(tenant, id, span, &name, owner, version);
+        let key_of = |span| self.catalog.own_key(late_key(tenant, id, span, &name, owner, version));
         let blocks = head.blocks(self.block_ms, key_of).await?;
 
         let mut begun_keys = Vec::new();

@@ -116,6 +116,7 @@ impl Sealer {
             // This leader may have sealed the same block for a deleted tenant of the same name, and caches go by key.
             floor => compacted_key(run.tenant, self.catalog.partition(), span, 0, run.owner, floor),
         };
+        let key = self.catalog.own_key(key);
 
         if manifest.is_taken(span, &key) {
             drop(change);
@@ -155,7 +156,7 @@ impl Sealer {
         let SealRun { tenant, owner, now_ms } = *run;
         // Each attempt needs keys of its own, because it may divide the series differently.
         let version = change.commit(&Edit::Fence, owner, now_ms).await?.version;
-        let key = compacted_key(tenant, self.catalog.partition(), span, 0, owner, version);
+        let key = self.catalog.own_key(compacted_key(tenant, self.catalog.partition(), span, 0, owner, version));
         let keys = block.keys(&key);
 
         let committed = async {

@@ -12,7 +12,7 @@ use pharos_watch::Latest;
 use tokio::time::{sleep, timeout};
 
 use crate::host::{SimHost, World};
-use crate::network::Link;
+use crate::network::{Link, Network};
 use crate::plan::{Crash, LongTerm, Plan, Settings, SmallMerges, Step};
 use crate::process::{Process, Server};
 
@@ -79,6 +79,22 @@ impl Cluster {
         let settings = Settings { retention_hours: 720, ..self.machines[0].settings };
         let line = self.command_line(settings) + " --object-store.restore-force --object-store.restore-from=" + from;
         Process::start(SimHost::new(&self.world, &Sim::new()), parse_flags(&line), self.window)
+    }
+
+    /// Starts a process on each of these copies of the disks, in a network of their own, with a catch-up for cluster `id`.
+    pub(crate) fn start_twin(&self, disks: &[Sim], id: &str) -> Vec<Process> {
+        let world = World { network: Network::default(), ..self.world.clone() };
+        let start = |(machine, disk)| {
+            let mut flags = self.flags(machine);
+            flags.node.restore_from = Some(id.to_owned());
+            Process::start(SimHost::new(&world, disk), flags, self.window)
+        };
+        disks.iter().enumerate().map(start).collect()
+    }
+
+    /// Returns what the disks would have if all processes were killed now.
+    pub(crate) fn copy_disks(&self) -> Vec<Sim> {
+        self.machines.iter().map(|machine| machine.disk.kill()).collect()
     }
 
     pub(crate) fn start_all(&mut self) {

@@ -260,6 +260,13 @@ pub(crate) enum Step {
         #[serde(default)]
         during_tenant_deletion: bool,
     },
+    /// Copies of all disks run beside the cluster, and both seal until they notice each other. The copies are then stopped,
+    /// and the cluster catches up.
+    RunTwin {
+        sender: Sender,
+        /// Whether the cluster seals between the copying and their start, so that they adopt its manifests.
+        seals_before: bool,
+    },
     CopyDisks,
     /// All nodes start from the copies of their disks, and take over what is newer in the store.
     StartFromCopies,
@@ -362,6 +369,7 @@ impl Plan {
         }
         let repair_seconds = (machines > 3).then(|| add_abandonment(seed, machines, &mut steps));
         add_replacements(seed, machines, &mut steps);
+        add_twin(seed, &mut steps);
         let lacks_safeguards = seed.is_multiple_of(3);
         Self {
             seed,
@@ -554,6 +562,15 @@ fn add_replacements(seed: u64, machines: usize, steps: &mut Vec<Step>) {
         let latest_ms = pick(&mut random, &[20, 200]);
         let step = Step::ReplaceSamples { back, crash, after_ms: random.u64(..latest_ms) };
         steps.insert(random.usize(1..=steps.len()), step);
+    }
+}
+
+/// Runs a twin in every eighth history.
+fn add_twin(seed: u64, steps: &mut Vec<Step>) {
+    let mut random = Rng::with_seed(seed.rotate_left(8));
+    if seed % 8 == 7 {
+        let sender = Sender { tenant: TENANTS.len() - 1, job: random.u8(..JOBS) };
+        steps.insert(random.usize(1..=steps.len()), Step::RunTwin { sender, seals_before: random.bool() });
     }
 }
 

@@ -14,6 +14,7 @@ mod repairs;
 mod replacements;
 mod retention;
 mod takeovers;
+mod twins;
 mod usage;
 mod writes;
 
@@ -210,6 +211,7 @@ impl Run {
                 let kept_for = Duration::from_secs(seconds);
                 Box::pin(self.take_and_give_back(sender, kept_for, deletes, during_tenant_deletion)).await?;
             }
+            Step::RunTwin { sender, seals_before } => Box::pin(self.run_twin(sender, seals_before)).await?,
             Step::CopyDisks => self.copy_disks().await?,
             Step::StartFromCopies => self.start_from_copies().await?,
             Step::StartFromCopiesInOutage => self.start_from_copies_in_outage().await?,

@@ -113,7 +113,7 @@ impl Cluster {
             cluster: cluster.clone(),
             locator: PartitionLocator::of(&cluster, None),
             stores: stores.clone(),
-            catalogs: pharos_replica::catalogs::Catalogs::new(bucket, pointers, HOUR_MS, None),
+            catalogs: pharos_replica::catalogs::Catalogs::new(bucket, pointers, HOUR_MS, None, 1),
             cache: Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone())),
             metrics: metrics.clone(),
             shippers: Shippers::new(shipping, cluster.clone()),

@@ -6,7 +6,7 @@ use crate::backup::error::BackupError;
 use crate::backup::hole::{Hole, HoleKind};
 use crate::backup::stored_manifest::StoredManifest;
 use crate::keys::{folder, is_manifest_key, owner_of, version_of};
-use crate::manifest::{CommitError, FileEntry, Manifest, NO_TERM, VERSION_GAP};
+use crate::manifest::{CommitError, FileEntry, Manifest, NO_TERM, Retired, VERSION_GAP};
 use crate::object::Bucket;
 use crate::tenant_objects;
 
@@ -68,8 +68,10 @@ impl Rollback {
                 (manifest, all)
             }
             Recorded::Manifest(recorded) => {
-                // A repaired manifest is a new version, in which nothing shows that there were forks.
-                let manifest = recorded.joined()?;
+                // A repaired manifest succeeds the recorded one and its forks, which the store keeps until it is adopted.
+                let mut manifest = recorded.joined()?;
+                let predecessors = recorded.objects(&rollback.tenant, partition).into_iter();
+                manifest.retired.extend(predecessors.map(|(key, _)| Retired { key, since_ms: 0 }));
                 let gone =
                     manifest.all_files().filter(|file| keys.binary_search(&file.key).is_err()).cloned().collect();
                 (manifest, gone)

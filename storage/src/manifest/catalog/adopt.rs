@@ -47,16 +47,17 @@ impl Adoptable {
         self.keys.iter().filter_map(|key| owner_of(key)).map(|owner| owner.term).max().unwrap_or(NO_TERM)
     }
 
-    /// Returns the manifests that another cluster has committed in place of versions of this one. `own` is the metadata's
-    /// version, which is committed even if its leader was stopped before it wrote the copy.
+    /// Returns the committed manifests that this one does not descend from, newest first. `own` is the metadata's version,
+    /// which is committed even if its leader was stopped before it wrote the copy.
     pub(crate) fn forks(&self, own: Option<&ManifestPointer>) -> Vec<ManifestPointer> {
         let Origin::Stored(newest) = &self.origin else { return Vec::new() };
-        let others = candidates(&self.keys, None).into_iter();
-        let committed = others.filter(|other| other.is_committed || Some(&other.pointer) == own);
-        committed
-            .map(|other| other.pointer)
-            .filter(|other| self.manifest.has_forked_from(&newest.pointer, other))
-            .collect()
+        // A copy of a store may still have predecessors that the manifest has forgotten, with their deleted samples.
+        let is_suspect = |other: &Candidate| {
+            Some(&other.pointer) == own
+                || (other.is_committed && self.manifest.remembers_version(&newest.pointer, other.pointer.version))
+        };
+        let suspects = candidates(&self.keys, None).into_iter().filter(is_suspect).map(|other| other.pointer);
+        suspects.filter(|other| *other != newest.pointer && !self.manifest.descends_from(other)).collect()
     }
 }
 
@@ -106,33 +107,42 @@ impl Catalog {
     /// Returns the manifest that an adoption would commit: the newest, with the files of its forks.
     pub(crate) async fn find_joined(&self, tenant: &TenantId) -> Result<Option<Adoptable>, CommitError> {
         let Some(mut found) = self.find_newest(tenant).await? else { return Ok(None) };
-        for pointer in found.forks(self.pointer(tenant).await?.as_ref()) {
-            let fork = Box::pin(self.read(&pointer)).await?;
-            let files = self.files_of_fork(&found.manifest, &fork).await?;
+        let forks = found.forks(self.pointer(tenant).await?.as_ref());
+        for (pointer, files) in Box::pin(self.join_forks(&mut found.manifest, forks)).await? {
             warn!(
                 key = pointer.key,
                 files = files.len(),
-                "two clusters have committed this version, keeping the files of both: repeat the deletions of that time"
+                "two clusters have changed this manifest, keeping the files of both: repeat the deletions and replacements of that time"
             );
-            found.manifest.join_fork(&fork, &files);
         }
         Ok(Some(found))
     }
 
-    /// Returns the files that `fork` adds to the `newest` manifest.
-    pub(crate) async fn files_of_fork<'a>(
+    /// Joins the last version of each history among `forks`, which are newest first. Returns those versions, with the
+    /// files that each has added.
+    pub(crate) async fn join_forks(
         &self,
-        newest: &Manifest,
-        fork: &'a Manifest,
-    ) -> Result<Vec<&'a FileEntry>, CommitError> {
-        let mut files = Vec::new();
-        for file in newest.unknown_files(fork) {
-            // A manifest forgets the files that it has replaced, once they are deleted.
-            if self.bucket.exists(&file.key).await? {
-                files.push(file);
+        newest: &mut Manifest,
+        forks: Vec<ManifestPointer>,
+    ) -> Result<Vec<(ManifestPointer, Vec<FileEntry>)>, CommitError> {
+        let mut joined: Vec<(ManifestPointer, Vec<FileEntry>)> = Vec::new();
+        for pointer in forks {
+            if newest.descends_from(&pointer) || joined.iter().any(|(known, _)| *known == pointer) {
+                continue;
             }
+
+            let fork = self.read(&pointer).await?;
+            let mut files = Vec::new();
+            for file in newest.unknown_files(&fork) {
+                // A manifest forgets the files that it has replaced, once they are deleted.
+                if self.bucket.exists(&file.key).await? {
+                    files.push(file);
+                }
+            }
+            newest.join_fork(&fork, &files);
+            joined.push((pointer, files.into_iter().cloned().collect()));
         }
-        Ok(files)
+        Ok(joined)
     }
 
     /// Returns the newest manifest in the store.

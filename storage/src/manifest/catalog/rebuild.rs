@@ -158,7 +158,7 @@ impl Catalog {
 mod tests {
     use super::*;
     use crate::datafile::FileSummary;
-    use crate::keys::{compacted_key, downsampled_key};
+    use crate::keys::{compacted_key, downsampled_key, process_key};
     use crate::manifest::data_key;
     use crate::seal::file_entry;
     use crate::test_node::{PARTITION, owner, tenant};
@@ -188,6 +188,7 @@ mod tests {
             };
             let key = data_key(&tenant(), PARTITION, named.span, named.level, named.owner);
             assert_eq!(Named::parse(&key), Some(named), "{key}");
+            assert_eq!(Named::parse(&process_key(&key, 0xab)), Some(named), "{key}");
         }
         let joined =
             compacted_key(&tenant(), PARTITION, BlockSpan::new(0, 100), 1, WriterTerm { node: 12, term: 7 }, 345);
@@ -196,6 +197,10 @@ mod tests {
         assert_eq!(
             Named::parse(&joined),
             Some(Named { span: BlockSpan::new(0, 100), level: 1, resolution_ms: 0, owner })
+        );
+        assert_eq!(
+            process_key(&joined, 0xab),
+            "v1/anonymous/00007/data/0-100-l1-v345-p00000000000000ab-n12-t7.parquet"
         );
         let downsampled = downsampled_key(&joined, 300_000);
         assert_eq!(downsampled, "v1/anonymous/00007/data/0-100-l1-v345-r300000-n12-t7.parquet");

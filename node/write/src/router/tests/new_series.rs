@@ -32,7 +32,7 @@ impl Bench {
             cluster: cluster.clone(),
             locator: PartitionLocator::of(cluster, None),
             stores: bench.router.stores.clone(),
-            catalogs: Catalogs::new(bucket, Arc::new(MetaPointers(cluster.meta().clone())), 0, None),
+            catalogs: Catalogs::new(bucket, Arc::new(MetaPointers(cluster.meta().clone())), 0, None, 1),
             cache: Arc::new(FileCache::new(1 << 20, metrics.clone())),
             metrics,
             shippers: Shippers::new(ShippingContext::new(None, 0, clock.clone(), &registry).unwrap(), cluster.clone()),

@@ -203,12 +203,14 @@ async fn run(
     command: &Arc<ReplaceCommand>,
 ) -> Result<(), ReplaceFailure> {
     let cluster = &local.cluster;
+    let record = |time_ms| record_replacement(&replacer.catalog, command, &cluster.cluster().id, time_ms);
+
     // No disk has samples of a tenant that has never had a head.
     let mut recorded_ms = None;
     if replacer.partition.extent(&command.tenant).is_some() {
         let mark_ms = propose_mark(cluster, partition, DeletionMark::read()).await.map_err(unavailable)?;
         let time_ms = mark_ms.map_or(replacer.now_ms, |mark_ms| replacer.now_ms.max(mark_ms + 1));
-        record_replacement(&replacer.catalog, command, &cluster.cluster().id, time_ms).await.map_err(unavailable)?;
+        record(time_ms).await.map_err(unavailable)?;
         recorded_ms = Some(time_ms);
     }
 
@@ -224,9 +226,14 @@ async fn run(
     local.shippers.flush(partition, SHIP_TIMEOUT).await.map_err(|reason| {
         ReplaceFailure::Unavailable(format!("partition {partition} has not shipped its new values yet: {reason}"))
     })?;
+
     // This comes last, because the mark of an old disk must not pass the records that it lacks.
     if let Some(time_ms) = recorded_ms {
-        propose_mark(cluster, partition, DeletionMark::raise(time_ms)).await.map_err(unavailable)?;
+        let mark_ms = propose_mark(cluster, partition, DeletionMark::raise(time_ms)).await.map_err(unavailable)?;
+        // Another change has raised the mark past the record, so a disk that was copied meanwhile would skip it.
+        if let Some(mark_ms) = mark_ms.filter(|mark_ms| *mark_ms > time_ms) {
+            record(mark_ms).await.map_err(unavailable)?;
+        }
     }
     outcome
 }

@@ -83,7 +83,7 @@ pub async fn record_deletion(
     Ok(())
 }
 
-/// Records a replacement that is about to be applied. `time_ms` must be above the partition's mark.
+/// Records a replacement. `time_ms` must be above the mark of any replica that lacks it.
 ///
 /// The record comes first, because a job that resumes after a crash does not repeat what it finds applied.
 pub async fn record_replacement(

@@ -143,6 +143,11 @@ pub(crate) enum Step {
         crash: Option<Crash>,
         after_ms: u64,
     },
+    /// Replaces samples of a write. While that waits as it would for a seal, the other tenant deletes series and all disks
+    /// are copied.
+    CopyDisksDuringReplacement {
+        back: usize,
+    },
     /// Ends the series of a write's sender with staleness markers, and lets the running nodes release ended series from
     /// now on. The next step begins after `wait_ms`, so it may meet a release in progress.
     EndSeries {

@@ -156,6 +156,7 @@ impl Run {
                 let crash = crash.map(|crash| (crash, Duration::from_millis(after_ms)));
                 Box::pin(self.replace_samples(back, crash)).await?;
             }
+            Step::CopyDisksDuringReplacement { back } => Box::pin(self.copy_disks_during_replacement(back)).await?,
             Step::EndSeries { back, wait_ms } => {
                 self.end_series(back).await?;
                 sleep(Duration::from_millis(wait_ms)).await;

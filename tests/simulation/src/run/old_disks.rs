@@ -23,9 +23,9 @@ const BACKLOG_OFFSET_MS: i64 = 37;
 
 /// Copies of all disks. They are of use only as long as the cluster has the same members.
 pub(super) struct DiskCopies {
-    disks: Vec<Sim>,
+    pub disks: Vec<Sim>,
     /// Whether the copies lack a deletion or a replacement, which also applies to what they accept before a catch-up (D4).
-    lack_change: bool,
+    pub lack_change: bool,
 }
 
 impl DiskCopies {
@@ -44,8 +44,7 @@ impl Run {
     pub(super) async fn copy_disks(&mut self) -> Result<(), Violation> {
         self.cluster.heal_fully().await?;
         self.cluster.crash_all(false);
-        let disks = self.cluster.machines.iter().map(|machine| machine.disk.kill()).collect();
-        self.disk_copies = Some(DiskCopies { disks, lack_change: false });
+        self.disk_copies = Some(DiskCopies { disks: self.cluster.copy_disks(), lack_change: false });
         self.cluster.heal().await?;
         sleep(COUNT_WAIT).await;
         Ok(())

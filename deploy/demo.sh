@@ -19,7 +19,7 @@ trap 'exit 143' TERM
 python3 webhook.py $$ &
 for at in 0 1 2; do
 	"$pharos" server --config.file=demo.yml --alertmanager.config.file=alertmanager.yml --alerts.history --query.record-usage \
-		--storage.path="$dir/$at" --object-store="file://$dir/objects" \
+		--storage.path="$dir/$at" --object-store="file://$dir/objects" --storage.tsdb.retention.time=15d \
 		--web.listen-address="127.0.0.1:$((9190 + at))" --web.enable-admin-api --cluster.name=demo \
 		--cluster.listen-address="127.0.0.1:$((9195 + at))" --cluster.initial-nodes="$peers" 2>"$dir/$at.log" &
 	nodes+=($!)

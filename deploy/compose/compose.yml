@@ -12,6 +12,7 @@ x-node: &node
     - --alertmanager.config.file=/etc/pharos/alertmanager.yml
     - --storage.path=/var/lib/pharos
     - --object-store=s3://pharos/demo
+    - --storage.tsdb.retention.time=15d
     - --web.enable-admin-api
     - --web.shutdown-delay=1s
     - --cluster.name=demo

@@ -193,8 +193,6 @@ fn a_restore_checks_its_flags_resumes_after_a_failure_and_stops_the_old_node() {
 
     let id = store.cluster_id();
     let flags = setup.restore_flags();
-    setup.assert_refused("new", &flags, "set the retention explicitly");
-    let flags = with(&flags, retention);
     setup.assert_refused("new", &with(&flags, "--cluster.partitions=3"), "--cluster.partitions=2");
     setup.assert_refused("new", &flags, "prometheus.yml is encrypted");
     setup.assert_refused("new", &[format!("--object-store.restore-from={}", "0".repeat(32))], &id);
@@ -226,6 +224,7 @@ fn a_restore_checks_its_flags_resumes_after_a_failure_and_stops_the_old_node() {
     push(&new, "prometheus.yml", "storage: {tsdb: {out_of_order_time_window: 0s}}");
     eventually("retention resumes", || metric(&new, "pharos_retention_suspended") == 0.0);
     new.wait_for_log("Completed loading of configuration file");
+    assert_eq!(new.data("/api/v1/status/cluster")["retention"]["in_force"], "1y", "it needs no retention flag");
 
     let labels = [("__name__", "fed"), ("instance", "i0"), ("job", "j")];
     let (status, body) = new.write(&[(&labels, &[(store.start_ms + 1, 1.0)])]);
@@ -249,7 +248,7 @@ fn the_store_of_a_release_is_restored_and_retention_waits_for_its_rules() {
         let stored: u64 = raw.map(|file| file["samples"].as_u64().unwrap()).sum();
         assert!(stored >= 16, "{files:?}");
 
-        let flags = setup.restore_flags();
+        let flags = with(&setup.restore_flags(), "--storage.tsdb.retention.time=15d");
         setup.assert_refused("new", &with(&flags, "--cluster.partitions=24"), "--cluster.partitions=2");
         let node = setup.start("new", &flags);
         let samples = || {
@@ -257,7 +256,7 @@ fn the_store_of_a_release_is_restored_and_retention_waits_for_its_rules() {
             let count = |of: &Value| ["values", "histograms"].map(|kind| of[kind].as_array().map_or(0, Vec::len));
             series.as_array().unwrap().iter().flat_map(count).sum::<usize>() as u64
         };
-        // A current sample makes the restored ones older than the default retention.
+        // A current sample makes the restored ones older than the retention.
         assert_eq!(node.write(&[(&[("__name__", "current")], &[(now_ms(), 1.0)])]).0, 204);
         let reloads = metric(&node, "prometheus_tsdb_reloads_total");
         eventually("maintenance has run", || metric(&node, "prometheus_tsdb_reloads_total") >= reloads + 8.0);
@@ -268,7 +267,7 @@ fn the_store_of_a_release_is_restored_and_retention_waits_for_its_rules() {
         eventually("the deletion is announced", || node.get("/api/v1/status/cluster").1.contains("That would delete"));
         assert_eq!(samples(), stored, "{release}");
         assert_eq!(node.post("/api/v1/admin/retention/confirm", &[], b"").0, 200);
-        eventually("the default retention applies", || samples() == 0);
+        eventually("the retention applies", || samples() == 0);
     }
 }
 

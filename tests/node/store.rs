@@ -167,6 +167,7 @@ fn series_are_kept_as_long_as_their_rule_says() {
         let end = Some((start_ms + minutes * 60_000 - 1) as f64 / 1000.0);
         node.number(&format!("count_over_time({name}[{minutes}m])"), end).unwrap_or_default()
     };
+    eventually("the deletion is confirmed", || node.post("/api/v1/admin/retention/confirm", &[], b"").0 == 200);
     eventually("what is old is gone", || count("debug", SEALED) == 0.0);
     assert_eq!(["kept", "more"].map(|name| count(name, MINUTES)), [6.0 * MINUTES as f64; 2]);
 }

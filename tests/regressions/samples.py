@@ -74,6 +74,15 @@ def reload(server: Server, config: str) -> None:
     assert server.ask("POST", "/-/reload")[0] == 200
 
 
+def confirm(server: Server) -> bool:
+    """Confirms a change of the retention, and returns whether one was announced."""
+    return server.ask("POST", "/api/v1/admin/retention/confirm")[0] == 200
+
+
+def confirm_deletion(server: Server) -> None:
+    eventually("a deletion is announced", lambda: confirm(server), 30)
+
+
 def url(server: Server) -> str:
     return f"http://127.0.0.1:{server.port}"
 

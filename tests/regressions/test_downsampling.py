@@ -10,6 +10,7 @@ from samples import (
     QUICK_SEALS,
     SEAL_DELAY,
     START,
+    confirm_deletion,
     metric,
     minutes,
     output,
@@ -68,8 +69,9 @@ def test_hourly_data_outlives_the_raw_files(group, pharos, samples, flags):
 
 def test_hourly_data_outlives_the_retention_of_a_tenant(group, pharos):
     server = group.pharos(pharos, *FLAGS).ready()
-    push_document(server, "retention.yml", "retention: [{tenant: anonymous, keep: 100m}]")
     write(server, series("m", minutes(1, 4)))
+    push_document(server, "retention.yml", "retention: [{tenant: anonymous, keep: 100m}]")
+    confirm_deletion(server)
     expire(server)
     assert count(server) == 3
 

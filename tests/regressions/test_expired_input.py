@@ -15,6 +15,7 @@ from samples import (
     QUICK_SEALS,
     SEAL_DELAY,
     START,
+    confirm_deletion,
     label_fields,
     metric,
     minutes,
@@ -86,9 +87,10 @@ def test_a_backfill_leaves_downsampled_history_alone(group, pharos, tmp_path):
 
 def test_a_backfill_follows_the_retention_of_each_selector_through_its_windows(group, pharos):
     server = group.pharos(pharos, ADMIN, ONE_PARTITION, config=json.dumps(WINDOW)).ready()
-    push_document(server, "retention.yml", "retention: [{match: '{__name__=\"short\"}', keep: 2h}]")
     end = now()
     write(server, *(series(name, range(end - 3 * HOUR, end + 1, MINUTE)) for name in ["short", "long"]))
+    push_document(server, "retention.yml", "retention: [{match: '{__name__=\"short\"}', keep: 2h}]")
+    confirm_deletion(server)
     # Each expression comes with the minutes before the newest sample from which its input is complete.
     rules = {
         "other_series": ("sum_over_time(long[1h])", 125),

@@ -13,6 +13,7 @@ from samples import (
     QUICK_SEALS,
     SEAL_DELAY,
     START,
+    confirm_deletion,
     metric,
     minutes,
     now,
@@ -71,6 +72,7 @@ def node(group, pharos, archive):
 
 def expire_raw_files(server, duration, hourly_files):
     reload(server, retention(duration))
+    confirm_deletion(server)
     eventually("only hourly files are left", lambda: file_counts(server) == [0, 0, hourly_files], 30)
 
 
@@ -83,6 +85,7 @@ def test_a_retention_rule_leaves_the_hourly_data_of_other_series(group, pharos, 
     push_document(node, "retention.yml", """retention: [{match: '{__name__=~"bill_.*"}', keep: 5y}]""")
     eventually("the rule is in force", lambda: "bill_" in str(node.data("/api/v1/status/retention")), 30)
     reload(node, retention("1h"))
+    confirm_deletion(node)
     assert count_of_two_hours(node, "bill_paid") == 120
 
     # Deleted samples are removed only when no other rewrite is due, so their removal shows that retention has done its work.

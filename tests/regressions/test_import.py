@@ -6,7 +6,7 @@ import shutil
 import pytest
 from blocks_of_promtool import write_blocks
 from nodes import log_of
-from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, QUICK_SEALS, output, push_document, reload, run, series, total, url, write
+from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, QUICK_SEALS, confirm, confirm_deletion, output, push_document, reload, run, series, total, url, write
 from servers import eventually
 from thanos_blocks import write_block
 
@@ -54,6 +54,7 @@ def test_a_repeated_import_sends_exactly_what_is_missing(group, pharos, tmp_path
     assert count(server) == 18 * per_hour
 
     reload(server, retention("1h"))
+    confirm_deletion(server)
     eventually("the import has expired", lambda: count(server) == 0, 60)
     reload(server, retention("30d"))
     assert imported(pharos, server, tmp_path) == (0, 18 * per_hour)
@@ -68,7 +69,8 @@ def test_series_that_expired_in_a_merge_of_overlapping_files_are_sent_again(grou
     push_document(server, "retention.yml", "retention: [{match: brief, keep: 5h}]")
     eventually("the rule is read", lambda: "retention.yml" in log_of(server), 30)
     imported(pharos, server, tmp_path)
-    eventually("the series have expired", lambda: count(server, "brief") == 0, 60)
+    # The rule is announced if the import has overtaken the decision about it.
+    eventually("the series have expired", lambda: not confirm(server) and count(server, "brief") == 0, 60)
     assert server.ask("PUT", "/api/v1/config/documents/retention.yml?expected=1", b"retention: []")[0] == 200
     eventually("the rule is gone", lambda: "brief" not in str(server.data("/api/v1/status/retention")), 30)
     assert imported(pharos, server, tmp_path)[0] == 0

@@ -8,11 +8,11 @@ from servers import eventually, free_port
 from test_retention import NAME, SERIES, fill, keeping, kept_after_passes, members, problems, start
 
 
-def test_a_node_that_joins_without_the_retention_deletes_nothing(group, pharos):  # noqa: F811
-    """The older node does not say what it keeps, so the new one must not go by its own default of 15 days."""
+def test_a_node_that_joins_with_a_shorter_retention_deletes_nothing(group, pharos):  # noqa: F811
+    """The older node does not say what it keeps, so the new one must not go by its own 15 days."""
     old, peers = members(group, os.environ["PHAROS_RELEASED"], keeping("1y"))
     fill(old)
-    new = start(group, pharos, "", NAME, f"--cluster.listen-address=127.0.0.1:{free_port()}", f"--cluster.join={peers[0]}").ready()
+    new = start(group, pharos, keeping("15d"), NAME, f"--cluster.listen-address=127.0.0.1:{free_port()}", f"--cluster.join={peers[0]}").ready()
 
     def status():
         return new.data("/api/v1/status/cluster")
@@ -26,9 +26,9 @@ def test_a_node_that_joins_without_the_retention_deletes_nothing(group, pharos):
 
 
 def test_a_node_that_joins_before_any_data_is_old_deletes_nothing_later(group, pharos):  # noqa: F811
-    """Its default of 15 days deleted nothing at first, and so became the retention of the cluster."""
+    """Its 15 days deleted nothing at first, and so became the retention of the cluster."""
     old, peers = members(group, os.environ["PHAROS_RELEASED"], keeping("1y"))
-    new = start(group, pharos, "", NAME, f"--cluster.listen-address=127.0.0.1:{free_port()}", f"--cluster.join={peers[0]}").ready()
+    new = start(group, pharos, keeping("15d"), NAME, f"--cluster.listen-address=127.0.0.1:{free_port()}", f"--cluster.join={peers[0]}").ready()
 
     def leads():
         return bool(new.data("/api/v1/status/shipping")["partitions"])

@@ -59,7 +59,8 @@ block! {
     /// The limits beyond which samples are deleted. In each key, zero means unlimited.
     pub struct RetentionConfig {
         keys {
-            time: PromDuration,
+            /// An absent key differs from zero: the time that is in force then stays.
+            time: Option<PromDuration>,
             size: ByteSize,
             percentage: f64,
         }

@@ -11,7 +11,7 @@ use pharos_fs::InMemory;
 
 fn load_text(text: &str) -> Result<Loaded, ConfigError> {
     let fs = InMemory::new([("/etc/p/prometheus.yml", text)]);
-    let retention = RetentionConfig { time: PromDuration::from_secs(15 * 86_400), ..RetentionConfig::default() };
+    let retention = RetentionConfig { time: Some(PromDuration::from_secs(15 * 86_400)), ..RetentionConfig::default() };
     let defaults = Defaults { log_level: "info".to_owned(), retention, ..Defaults::default() };
     let environment = |name: &str| (name == "REGION").then(|| "eu".to_owned());
     load_with(Path::new("/etc/p/prometheus.yml"), &fs, &environment, defaults)

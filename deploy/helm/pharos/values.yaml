@@ -43,8 +43,9 @@ objectStore:
   accessKeyId: ""
   secretAccessKey: ""
 
+# Without a time, a new cluster keeps everything, and an existing one keeps the time that it has.
 retention:
-  time: 15d
+  time: ""
   size: ""
 
 # The contents of prometheus.yml. Nodes reload it automatically when it changes.

@@ -30,11 +30,6 @@ pub enum RestoreError {
     )]
     Partitions { given: u16, possible: String },
     #[error(
-        "the cluster ran with {flags}, and this node has no retention flag, so the default of 15 days would delete \
-         older samples: set the retention explicitly"
-    )]
-    Retention { flags: String },
-    #[error(
         "the backup of {document} is encrypted with a key that is not in --object-store.state-key-file. If the key is \
          lost, pass an empty file to restore without the encrypted documents"
     )]

@@ -1,8 +1,9 @@
 //! The retention of the cluster, as this node sees it. `docs/adr/0042-retention-of-the-cluster.md` has the reasons for the design.
 //!
-//! A node's own limits come from the configuration's `storage.tsdb.retention` section if that is present, where a zero
-//! or missing key means no limit, as in Prometheus. Otherwise the flags apply, and without flags the default. They are
-//! only a request: the [`RetentionCoordinator`] records them in the metadata, and leaders enforce what is in force there.
+//! A node's own limits come from the configuration's `storage.tsdb.retention` section if that is present, where zero
+//! means no limit, and otherwise from the flags. For a period that they leave out, the node asks for the one in force.
+//! The limits are only a request: the [`RetentionCoordinator`] records them in the metadata, and leaders enforce what is
+//! in force there.
 //!
 //! Deleted data cannot be recovered, so a limit that cannot be determined is not enforced.
 
@@ -35,20 +36,22 @@ pub use self::coordinator::{RetentionCoordinator, RetentionError, Verdict};
 pub use self::impact::Impact;
 use self::policy::{Limits, Policy, RulesDigest};
 use self::record::{Declaration, Record};
-pub use self::report::{AnnouncedChange, RetentionReport};
+pub use self::report::{AnnouncedChange, Growth, RetentionReport};
 pub use self::resolved::ResolvedPolicy;
 use self::resolved::RulesCache;
 pub use self::rules::RetentionRules;
 use crate::retention_rules::{awaited_documents, current_rules};
 
-/// The retention time if neither a time nor a size is configured.
-const RETENTION_DEFAULT: PromDuration = PromDuration::from_secs(15 * 24 * 3600);
+/// The retention time of a new local store without retention settings.
+pub(crate) const RETENTION_DEFAULT_MS: i64 = 15 * 24 * 3_600_000;
 
 /// The node's view of the retention, which follows its replica of the metadata. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Retention {
     flags: RetentionConfig,
     downsampling: Downsampling,
+    /// See [`NodeConfig::has_default_retention`].
+    has_default: bool,
     /// The directory of the data files, or `None` if they are in a bucket.
     folder: Option<PathBuf>,
     is_standalone: bool,
@@ -60,13 +63,23 @@ pub struct Retention {
     suspended: IntGauge,
 }
 
+/// What a node's flags and configuration say.
+#[derive(Clone, Debug, PartialEq)]
+struct Settings {
+    limits: RetentionConfig,
+    /// Whether a new store gets the default time, because neither the flags nor the file mention the retention.
+    takes_default: bool,
+}
+
 #[derive(Debug, Default)]
 struct State {
-    /// The node's own limits, or `None` while it has no valid configuration.
-    own: Option<RetentionConfig>,
+    /// The node's own settings, or `None` while it has no valid configuration.
+    own: Option<Settings>,
     held_back: Option<Impact>,
     node: NodeId,
     cluster: String,
+    /// Whether this process has started the cluster without any data.
+    is_founder: bool,
     source: Option<watch::Receiver<Arc<Documents>>>,
     /// Whether the node has read the newest record since it started. Its disk may have one that keeps less.
     is_synced: bool,
@@ -76,6 +89,8 @@ struct State {
     record: Record,
     read_failure: Option<String>,
     rules: RulesCache,
+    /// Whether the current `retention.yml` lacks a rule that is in force.
+    omits_rule: bool,
     enforced: Arc<ResolvedPolicy>,
     expected: Arc<ResolvedPolicy>,
     wanted: Arc<ResolvedPolicy>,
@@ -91,7 +106,9 @@ impl Retention {
         let downsampling = config.downsampling;
         let is_standalone = config.cluster.is_none();
         let is_query_node = config.is_query_node();
-        Self { downsampling, is_standalone, is_query_node, ..Self::unlimited(default_retention(config), folder) }
+        let has_default = config.has_default_retention;
+        let unlimited = Self::unlimited(retention_of_flags(config), folder);
+        Self { downsampling, has_default, is_standalone, is_query_node, ..unlimited }
     }
 
     fn unlimited(flags: RetentionConfig, folder: Option<PathBuf>) -> Self {
@@ -102,6 +119,7 @@ impl Retention {
         Self {
             flags,
             downsampling: Downsampling::default(),
+            has_default: true,
             folder,
             is_standalone: true,
             is_query_node: false,
@@ -119,9 +137,10 @@ impl Retention {
     #[cfg(test)]
     pub fn of(time: Option<Duration>, bytes: Option<u64>) -> Self {
         let retention = Self::unlimited(of_flags(time, bytes), None);
-        let limits = Limits::of(&retention.flags, &retention.downsampling);
-        retention.state().record.in_force = Some(Policy { limits, rules: [RulesDigest::of("")].into() });
+        retention.state().is_founder = true;
         retention.apply(&Config::default());
+        let limits = retention.wanted().limits;
+        retention.state().record.in_force = Some(Policy { limits, rules: [RulesDigest::of("")].into() });
         retention.set_synced();
         retention
     }
@@ -133,10 +152,14 @@ impl Retention {
         for warning in warnings(&self.flags, &limits, self.disk().is_some()) {
             warn!("{warning}");
         }
+
+        let takes_default = self.has_default && file.is_none() && limits == RetentionConfig::default();
+        let own = Some(Settings { limits, takes_default });
         let mut state = self.state();
-        if state.own.as_ref() != Some(&limits) {
-            info!(retention = policy::text(&limits), "TSDB retention updated");
-            (state.own, state.held_back) = (Some(limits), None);
+        if state.own != own {
+            (state.own, state.held_back) = (own, None);
+            let requested = self.requested(&state, &state.record).unwrap_or_default();
+            info!(retention = requested.describe(), "TSDB retention updated");
             self.derive(&mut state);
             self.changed.notify_one();
         }
@@ -175,24 +198,42 @@ impl Retention {
     /// Formats the limits in force as Prometheus does, for example `15d or 10GiB`.
     pub fn text(&self) -> String {
         let state = self.state();
-        let own = state.own.clone().filter(|own| Limits::of(own, &self.downsampling) == state.expected.limits);
-        policy::text(&own.unwrap_or_else(|| state.expected.limits.as_config()))
+        let expected = state.expected.limits.as_config();
+        // Only the node's own settings have a size that a percentage overrides.
+        let own = state.own.as_ref().filter(|_| self.requested(&state, &state.record) == Some(state.expected.limits));
+        let own = own.map(|own| RetentionConfig { time: expected.time, ..own.limits.clone() });
+        policy::text(&own.unwrap_or(expected))
     }
 
     fn disk(&self) -> Option<DiskSpace> {
         self.folder.as_deref().and_then(DiskSpace::of)
     }
 
-    fn follow(&self, mut documents: watch::Receiver<Arc<Documents>>, node: NodeId, cluster: &str) {
+    fn follow(&self, mut documents: watch::Receiver<Arc<Documents>>, node: NodeId, cluster: &str, is_founder: bool) {
         documents.mark_changed();
         let mut state = self.state();
         (state.source, state.node, state.cluster) = (Some(documents), node, cluster.to_owned());
+        state.is_founder = is_founder;
     }
 
-    fn declaration(&self) -> Option<Declaration> {
+    fn declaration(&self, record: &Record) -> Option<Declaration> {
         let state = self.state();
-        let limits = Limits::of(state.own.as_ref()?, &self.downsampling);
-        Some(Declaration { limits, held_back: state.held_back.clone() })
+        Some(Declaration { limits: self.requested(&state, record)?, held_back: state.held_back.clone() })
+    }
+
+    /// Returns the limits that this node asks for, given what `record` has in force. A store that is not new and has no
+    /// limits in force yet may hold anything, so its samples are kept.
+    fn requested(&self, state: &State, record: &Record) -> Option<Limits> {
+        let own = state.own.as_ref()?;
+        let is_new = (state.is_founder || record.is_new) && !record.is_restored;
+        let first =
+            Limits { time_ms: (own.takes_default && is_new).then_some(RETENTION_DEFAULT_MS), ..Limits::default() };
+        let in_force = record.in_force.as_ref().map_or(first, |policy| policy.limits);
+        Some(Limits::of(&own.limits, &self.downsampling, in_force))
+    }
+
+    fn omits_rule(&self) -> bool {
+        self.state().omits_rule
     }
 
     fn record(&self) -> Record {
@@ -257,7 +298,7 @@ impl Retention {
     /// Derives the policies. Each includes the node's own limits and the current rules, which the record may lack yet.
     fn derive(&self, state: &mut State) {
         let mut record = state.record.clone();
-        let limits = state.own.as_ref().map(|own| Limits::of(own, &self.downsampling)).unwrap_or_default();
+        let limits = self.requested(state, &record).unwrap_or_default();
         if !self.is_query_node || record.nodes.is_empty() {
             record.declare(state.node, Declaration { limits, held_back: None });
         }
@@ -275,7 +316,11 @@ impl Retention {
         state.wanted = Arc::new(self.resolve_in(state, &wanted));
         state.enforced = in_force.clone().filter(|_| may_delete).unwrap_or_default();
 
-        let is_immediate = self.is_standalone || (in_force.is_none() && record.announced.is_none());
+        let is_omitted = |old: &Arc<RetentionRules>| state.wanted.rules.iter().any(|new| new.omit_a_rule_of(old));
+        state.omits_rule = in_force.as_ref().is_some_and(|in_force| in_force.rules.iter().any(is_omitted));
+
+        // As in Prometheus, a single node shows a new value as soon as the reload returns, unless it is then announced.
+        let is_immediate = record.announced.is_none() && (self.is_standalone || in_force.is_none());
         state.expected = match is_immediate && !record.is_restored && !is_suspended {
             true => Arc::clone(&state.wanted),
             false => in_force.unwrap_or_default(),
@@ -289,13 +334,12 @@ pub(crate) fn unknown_record() -> String {
 }
 
 /// Returns the retention that applies if the configuration has no retention section.
-pub fn default_retention(config: &NodeConfig) -> RetentionConfig {
+pub fn retention_of_flags(config: &NodeConfig) -> RetentionConfig {
     of_flags(config.retention_time, config.retention_bytes)
 }
 
 fn of_flags(time: Option<Duration>, bytes: Option<u64>) -> RetentionConfig {
-    let default = if bytes.is_none() { RETENTION_DEFAULT } else { PromDuration::default() };
-    let time = time.map_or(default, |time| PromDuration(time.as_millis() as i64));
+    let time = time.map(|time| PromDuration(time.as_millis() as i64));
     RetentionConfig { time, size: ByteSize(bytes.unwrap_or_default()), ..RetentionConfig::default() }
 }
 
@@ -303,8 +347,9 @@ fn of_flags(time: Option<Duration>, bytes: Option<u64>) -> RetentionConfig {
 fn warnings(flags: &RetentionConfig, limits: &RetentionConfig, knows_capacity: bool) -> Vec<&'static str> {
     let has_flags = *flags != of_flags(None, None);
     let by_percentage = limits.percentage > 0.0;
+    let no_limit = RetentionConfig { time: Some(PromDuration(0)), ..RetentionConfig::default() };
     [
-        (*limits == RetentionConfig::default(), "storage.tsdb.retention sets no limit: no sample is ever deleted"),
+        (*limits == no_limit, "storage.tsdb.retention sets no limit: no sample is ever deleted"),
         (
             has_flags && limits != flags,
             "the --storage.tsdb.retention.* flags are ignored, because the configuration sets storage.tsdb.retention",
@@ -344,6 +389,7 @@ mod tests {
 
     fn retention(flags: RetentionConfig, folder: Option<PathBuf>, section: &str) -> Retention {
         let retention = Retention::unlimited(flags, folder);
+        retention.state().is_founder = true;
         retention.apply(&file(section));
         retention
     }
@@ -376,6 +422,26 @@ mod tests {
     }
 
     #[test]
+    fn only_a_new_local_store_gets_the_default() {
+        let time_ms = |has_default, is_founder, record: &Record| {
+            let retention = Retention { has_default, ..Retention::unlimited(of_flags(None, None), None) };
+            retention.state().is_founder = is_founder;
+            retention.apply(&Config::default());
+            retention.declaration(record).unwrap().limits.time_ms
+        };
+        let mut record = Record::default();
+        assert_eq!(time_ms(true, true, &record), Some(15 * DAY_MS));
+        assert_eq!([time_ms(false, true, &record), time_ms(true, false, &record)], [None, None]);
+        record.mark_restored();
+        assert_eq!(time_ms(true, true, &record), None);
+        for in_force_ms in [None, Some(DAY_MS), Some(365 * DAY_MS)] {
+            let limits = Limits { time_ms: in_force_ms, ..Limits::default() };
+            record.in_force = Some(Policy { limits, rules: [RulesDigest::of("")].into() });
+            assert_eq!(time_ms(true, true, &record), in_force_ms);
+        }
+    }
+
+    #[test]
     fn a_percentage_is_of_the_disk_that_data_files_are_on() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("not/there/yet");
@@ -398,9 +464,10 @@ mod tests {
         let retention = Retention::of(None, Some(100));
         let admits = |bytes| retention.admit_excess(Some(Excess { from_ms: 0, until_ms: 1, bytes }), 100, 5).is_some();
         assert_eq!([admits(50), admits(51)], [true, false]);
-        assert_eq!(retention.declaration().unwrap().held_back.unwrap().size_bytes, 51);
+        let held_back = || retention.declaration(&Record::default()).unwrap().held_back;
+        assert_eq!(held_back().unwrap().size_bytes, 51);
         retention.state().record.approved_until_ms = 6;
-        assert!(admits(51) && retention.declaration().unwrap().held_back.is_none());
+        assert!(admits(51) && held_back().is_none());
     }
 
     #[test]

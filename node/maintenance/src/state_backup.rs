@@ -266,8 +266,8 @@ pub(crate) async fn restore_eras(cluster: &RaftNode, eras: Arc<[Era]>) -> Result
     Ok(())
 }
 
-/// Returns the node's retention flags as they would be typed, or nothing if it uses the default.
-pub(crate) fn retention_flags(config: &NodeConfig) -> String {
+/// Returns the node's retention flags as they would be typed, or nothing if it has none.
+fn retention_flags(config: &NodeConfig) -> String {
     let time = config.retention_time.map(|time| PromDuration(time.as_millis() as i64));
     let time = time.map(|time| format!("--storage.tsdb.retention.time={time}"));
     let size = config.retention_bytes.map(|bytes| format!("--storage.tsdb.retention.size={}", ByteSize(bytes)));

@@ -41,6 +41,8 @@ pub struct NodeConfig {
     pub cache_bytes: Option<u64>,
     pub retention_time: Option<Duration>,
     pub retention_bytes: Option<u64>,
+    /// Whether a new store without retention settings keeps samples for 15 days. It otherwise keeps everything.
+    pub has_default_retention: bool,
     /// How long a change of the retention that deletes data is announced.
     pub retention_notice: Duration,
     pub seal_interval: Duration,

@@ -129,7 +129,7 @@ fn defaults(flags: &ServerFlags) -> Defaults {
         extra_scrape_metrics: flags.feature("extra-scrape-metrics"),
         protobuf_first: flags.reads_starts(),
         log_level: flags.log_level.clone(),
-        retention: pharos_maintenance::retention::default_retention(&flags.node),
+        retention: pharos_maintenance::retention::retention_of_flags(&flags.node),
         out_of_order_window: Some(OUT_OF_ORDER_WINDOW_DEFAULT),
     }
 }

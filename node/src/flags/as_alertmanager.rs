@@ -196,6 +196,7 @@ impl ServerFlags {
         let start_delay_ms = duration::parse_ms(&span(START_DELAY, &given[START_DELAY])?).unwrap_or(0);
         flags.alertmanager.start_delay = Duration::from_millis(start_delay_ms.try_into().unwrap_or(0));
         flags.node.is_only_alertmanager = true;
+        flags.node.has_default_retention = false;
         flags.node.alone_after = Some(flags.alertmanager.settle_timeout.min(PEER_WAIT_MAX));
         Ok(flags)
     }

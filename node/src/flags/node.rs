@@ -37,6 +37,7 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         },
         retention_time: read.duration_unless_zero(RETENTION_TIME)?,
         retention_bytes: read.bytes_unless_zero("storage.tsdb.retention.size")?,
+        has_default_retention: has_local_store(read),
         retention_notice: RETENTION_NOTICE,
         seal_interval: read.duration("storage.seal-interval")?,
         downsampling: Downsampling {
@@ -80,11 +81,15 @@ fn ship_interval(read: &FlagReader<'_>) -> Result<Option<Duration>, FlagError> {
         return read.duration_unless_zero(SHIP_INTERVAL);
     }
     // A store inside the storage path is lost together with the WAL, so shipping would only cost disk writes.
+    Ok((!has_local_store(read)).then_some(SHIP_INTERVAL_DEFAULT))
+}
+
+/// Returns whether the object store is inside the storage path.
+fn has_local_store(read: &FlagReader<'_>) -> bool {
     let url = &read.0["object-store"];
     let storage_path = std::path::absolute(&read.0["storage.path"]);
     let is_inside = |dir: &str| storage_path.is_ok_and(|storage_path| Path::new(dir).starts_with(storage_path));
-    let shares_the_disk = url.is_empty() || url.strip_prefix("file://").is_some_and(is_inside);
-    Ok((!shares_the_disk).then_some(SHIP_INTERVAL_DEFAULT))
+    url.is_empty() || url.strip_prefix("file://").is_some_and(is_inside)
 }
 
 fn delete_delay(read: &FlagReader<'_>) -> Result<Duration, FlagError> {

@@ -312,7 +312,7 @@ pub(super) const FLAGS: &[Flag] = &[
         RETENTION_TIME,
         "DURATION",
         "",
-        "How long to keep samples, such as 90d. Default: 15d, unless a retention size is set; 0 counts as not set. Ignored if the configuration file sets storage.tsdb.retention.",
+        "How long to keep samples, such as 90d. Default: the time in force. A new store inside --storage.path begins with 15d unless a retention size is set, and any other keeps everything; 0 counts as not set. Ignored if the configuration file sets storage.tsdb.retention.",
     ),
     text(
         "storage.tsdb.retention.size",
@@ -334,13 +334,13 @@ pub(super) const FLAGS: &[Flag] = &[
         "storage.retention.resolution-5m",
         "DURATION",
         "",
-        "How long to keep downsampled files with 5-minute resolution. The default and the minimum is the retention of raw samples.",
+        "How long to keep downsampled files with 5-minute resolution. Default: the period in force. The minimum, with which a new store begins, is the retention of raw samples.",
     ),
     text(
         "storage.retention.resolution-1h",
         "DURATION",
         "",
-        "How long to keep downsampled files with 1-hour resolution. The default and the minimum is the retention of raw samples.",
+        "How long to keep downsampled files with 1-hour resolution. Default: the period in force. The minimum, with which a new store begins, is the retention of raw samples.",
     ),
     text(
         "storage.checkpoint-interval",

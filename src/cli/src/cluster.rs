@@ -173,7 +173,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 }
 
 async fn status(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let data = client.get("status/cluster").await?["data"].take();
+    let data = client.get("status/cluster?growth=true").await?["data"].take();
     if Output::of(matches).is_json() {
         print_line(format_args!("{data:#}"))?;
     } else {
@@ -182,6 +182,7 @@ async fn status(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCod
         let differences: Vec<Difference> =
             serde_json::from_value(data["config_differences"].clone()).unwrap_or_default();
         print_line(table::show(&read(data.clone())?, &differences, all))?;
+        retention::describe_growth(&data["retention"]).into_iter().try_for_each(print_line)?;
     }
     let has_failed = matches.get_flag("check") && !read(data)?.problems().is_empty();
     Ok(ExitCode::from(u8::from(has_failed)))

@@ -92,7 +92,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>, manual: &'static Manual) ->
         Err(error) => return report_usage(&error, &program, EXIT_USAGE),
     };
 
-    match dispatch(&matches, manual) {
+    match dispatch(&matches, &program, manual) {
         Ok(code) => code,
         Err(error) => {
             if let Some(usage) = error.downcast_ref::<clap::Error>() {
@@ -120,9 +120,9 @@ fn set_time_zone() {
     local_zone::find(variable.as_deref()).into_iter().for_each(local_zone::set);
 }
 
-fn dispatch(matches: &ArgMatches, manual: &'static Manual) -> anyhow::Result<ExitCode> {
+fn dispatch(matches: &ArgMatches, program: &str, manual: &'static Manual) -> anyhow::Result<ExitCode> {
     match matches.subcommand() {
-        Some(("server", matches)) => server::run(matches, manual),
+        Some(("server", matches)) => server::run(matches, program, manual),
         Some(("alertmanager", matches)) => server::run_alertmanager(matches, manual),
         Some(("auth", _)) => auth::run(),
         Some(("backup", matches)) => backup::run(matches),

@@ -19,8 +19,13 @@ use super::{EXIT_USAGE, EXIT_WRONG_MODE};
 /// How long the process waits for abandoned file operations before it exits. They may hang with their file system.
 const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(2);
 
-pub(crate) fn run(matches: &ArgMatches, manual: &'static Manual) -> anyhow::Result<ExitCode> {
-    serve(ServerFlags::from_matches(matches), manual)
+/// `program` is the name under which the binary was invoked.
+pub(crate) fn run(matches: &ArgMatches, program: &str, manual: &'static Manual) -> anyhow::Result<ExitCode> {
+    let mut flags = ServerFlags::from_matches(matches);
+    if let Ok(ServerFlags { node, .. }) = &mut flags {
+        node.has_default_retention |= program == "prometheus" && node.cluster.is_none();
+    }
+    serve(flags, manual)
 }
 
 /// Like [`run`], but takes the Alertmanager's flags.

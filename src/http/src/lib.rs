@@ -16,6 +16,7 @@ mod guarded_body;
 mod json;
 mod lifecycle;
 mod listen;
+mod local_client;
 mod long_query;
 mod manual;
 mod metrics;

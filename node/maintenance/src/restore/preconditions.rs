@@ -1,4 +1,4 @@
-//! Checks that a restore with this node's flags would neither hide nor delete data. Nothing is written.
+//! Checks that a restore with this node's flags would hide no data. Nothing is written.
 
 use pharos_replica::config::{NodeConfig, PARTITIONS_MAX};
 use pharos_storage::backup::{HoleKind, check_receipts};
@@ -6,7 +6,7 @@ use pharos_storage::object::Bucket;
 use pharos_storage::restore::{StateObjects, possible_partition_counts, stored_tenants};
 
 use crate::restore_error::RestoreError;
-use crate::state_backup::{SavedState, StateKeys, retention_flags};
+use crate::state_backup::{SavedState, StateKeys};
 
 /// Maximum number of partition counts that an error suggests.
 const SUGGESTIONS_MAX: usize = 5;
@@ -41,9 +41,6 @@ pub(super) async fn check(
     }
 
     check_partitions(partitions, &[saved.partitions])?;
-    if !saved.retention_flags.is_empty() && retention_flags(config).is_empty() {
-        return Err(RestoreError::Retention { flags: saved.retention_flags });
-    }
     // An empty key file says that the operator has given up on the encrypted documents.
     if let Some(document) = saved.undecryptable(&keys).filter(|_| config.state_key_file.is_none() || !keys.is_empty()) {
         return Err(RestoreError::MissingKey { document });

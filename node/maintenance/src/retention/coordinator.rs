@@ -10,23 +10,26 @@ use pharos_model::causes::with_causes;
 use pharos_model::clock::Certainty;
 use pharos_model::{Clock, Feature, TimestampMs};
 use pharos_replica::config::NodeConfig;
+use pharos_replica::file_sizes;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::manifest::CommitError;
 use pharos_watch::Latest;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::Retention;
 use super::impact::{Measurement, Question};
 use super::policy::RulesDigest;
 use super::record::{Facts, Record};
-use super::report::RetentionReport;
+use super::report::{Growth, RetentionReport};
 use crate::retention_rules::{awaited_documents, current_rules};
 
 /// The interval between checks, which notice a new leadership, a removed member and the end of a notice.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failed measurement, which may have read many objects.
 const MEASURE_RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// The status leaves the growth out if its measurement takes longer, as it does without a quorum.
+const GROWTH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of attempts of one write while other nodes change the record.
 const WRITE_ATTEMPTS_MAX: usize = 10;
 
@@ -74,9 +77,9 @@ pub struct RetentionCoordinator {
 impl RetentionCoordinator {
     pub fn new(config: &NodeConfig, retention: Retention, local: Arc<LocalPartitions>, clock: Arc<dyn Clock>) -> Self {
         let cluster = &local.cluster;
-        retention.follow(cluster.meta().documents(), cluster.node_id(), &cluster.cluster().id);
         let is_catching_up = config.restore_from.as_ref() == Some(&cluster.cluster().id);
         let is_founder = cluster.has_created_cluster() && config.restore_from.is_none();
+        retention.follow(cluster.meta().documents(), cluster.node_id(), &cluster.cluster().id, is_founder);
         let notice_ms = config.retention_notice.as_millis() as i64;
         Self { retention, local, clock, notice_ms, is_catching_up, is_founder }
     }
@@ -106,6 +109,17 @@ impl RetentionCoordinator {
         let record = self.retention.record();
         let failure = self.retention.failure();
         RetentionReport::of(&record, &self.facts(&documents), failure)
+    }
+
+    /// Measures the growth of the store. Returns `None` if it has a limit, or if its manifests cannot be read in time.
+    pub fn unlimited_growth(&self) -> BoxFuture<'_, Option<Growth>> {
+        Box::pin(async move {
+            if !self.report().keeps_everything {
+                return None;
+            }
+            let sizes = file_sizes::collect(&self.local, Some(&self.local.locator.liveness));
+            Some(Growth::of(&timeout(GROWTH_TIMEOUT, sizes).await.ok()?.ok()?))
+        })
     }
 
     /// Confirms or cancels the announced change. With `id`, it fails if another change has replaced that one.
@@ -156,7 +170,8 @@ impl RetentionCoordinator {
 
     fn advance(&self, record: &mut Record, facts: &Facts) -> Option<Question> {
         let cluster = &self.local.cluster;
-        if let Some(declaration) = self.retention.declaration().filter(|_| facts.members.contains(&cluster.node_id())) {
+        let declaration = self.retention.declaration(record);
+        if let Some(declaration) = declaration.filter(|_| facts.members.contains(&cluster.node_id())) {
             record.declare(cluster.node_id(), declaration);
         }
         // A leader of an older release decides nothing, so until all are upgraded, every upgraded member does.
@@ -222,7 +237,7 @@ impl RetentionCoordinator {
         Facts {
             members: topology.storage_members().map(|member| member.spec.id).collect(),
             rules: RulesDigest::of(current_rules(documents)),
-            is_standalone: !self.local.is_clustered && topology.storage_members().count() == 1,
+            omits_rule: self.retention.omits_rule(),
             do_all_declare: self.local.cluster.supports(Feature::RetentionRecord),
             is_suspended: !awaited_documents(documents).is_empty(),
             now_ms,
@@ -238,7 +253,7 @@ impl RetentionCoordinator {
         let record = self.retention.record();
         let is_pending = record.announced.as_ref().is_some_and(|announced| !announced.is_cancelled);
         let impact = record.impact(self.clock.now_ms()).filter(|_| is_pending).unwrap_or_default();
-        let own = self.retention.declaration().and_then(|own| own.held_back).filter(|_| is_pending);
+        let own = self.retention.declaration(&record).and_then(|own| own.held_back).filter(|_| is_pending);
         self.local.metrics.notice_bytes.set(own.map_or(impact.size_bytes, |own| own.size_bytes) as i64);
         self.local.metrics.rules_notice_bytes.set(impact.bytes as i64);
         let is_lasting = |error: &&RetentionError| {

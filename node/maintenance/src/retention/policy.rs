@@ -53,18 +53,20 @@ impl RulesDigest {
 }
 
 impl Limits {
-    pub(super) fn of(config: &RetentionConfig, downsampling: &Downsampling) -> Self {
+    /// Returns the limits that these settings ask for. A period that they leave out is that of `in_force`, and a size that
+    /// they leave out is no limit, so an omission never keeps less.
+    pub(super) fn of(config: &RetentionConfig, downsampling: &Downsampling, in_force: Self) -> Self {
         let size = if config.percentage > 0.0 {
             Some(SizeLimit { bytes: 0, disk_ppm: ((config.percentage * PPM_PER_PERCENT).round() as u32).max(1) })
         } else {
             (config.size.0 > 0).then_some(SizeLimit { bytes: config.size.0, disk_ppm: 0 })
         };
-        Self {
-            time_ms: Some(config.time.0).filter(|time_ms| *time_ms > 0),
-            size,
-            downsampled_ms: downsampling.keep_ms,
-            downsamples: downsampling.makes_copies(size.is_some()) && downsampling.keep_ms.iter().any(Option::is_some),
-        }
+        let time_ms = config.time.map_or(in_force.time_ms, |time| Some(time.0).filter(|time_ms| *time_ms > 0));
+        let downsampled_ms = std::array::from_fn(|at| downsampling.keep_ms[at].or(in_force.downsampled_ms[at]));
+
+        // Downsampling yields to a size only if no flag mentions it.
+        let is_on = if downsampling.yields_to_size { in_force.downsamples } else { downsampling.is_on };
+        Self { time_ms, size, downsampled_ms, downsamples: is_on && downsampled_ms.iter().any(Option::is_some) }
     }
 
     /// Returns the limits that keep whatever either of the two keeps.
@@ -83,7 +85,7 @@ impl Limits {
 
     pub(super) fn as_config(&self) -> RetentionConfig {
         RetentionConfig {
-            time: PromDuration(self.time_ms.unwrap_or_default()),
+            time: self.time_ms.map(PromDuration),
             size: ByteSize(self.size.map_or(0, |size| size.bytes)),
             percentage: self.size.map_or(0.0, |size| f64::from(size.disk_ppm) / PPM_PER_PERCENT),
         }
@@ -116,8 +118,9 @@ impl Policy {
 
 /// Formats the limits as Prometheus does, for example `15d or 10GiB`.
 pub(super) fn text(limits: &RetentionConfig) -> String {
+    let time = limits.time.unwrap_or_default();
     let limits = [
-        (limits.time.0 > 0, limits.time.to_string()),
+        (time.0 > 0, time.to_string()),
         (limits.size.0 > 0, limits.size.to_string()),
         (limits.percentage > 0.0, format!("{}%", limits.percentage)),
     ];
@@ -140,6 +143,25 @@ mod tests {
         let by_time = Limits { size: None, ..other };
         let by_size = Limits { time_ms: None, ..other };
         assert_eq!(by_time.or_longer(by_size).describe(), "no limit");
+    }
+
+    #[test]
+    fn a_period_that_is_left_out_is_the_one_in_force_and_a_size_is_no_limit() {
+        let size = Some(SizeLimit { bytes: 1, disk_ppm: 0 });
+        let in_force =
+            Limits { time_ms: Some(1000), size, downsampled_ms: [Some(2000), Some(3000)], downsamples: true };
+        let ask = |time_ms: Option<i64>, downsampling| {
+            let config = RetentionConfig { time: time_ms.map(PromDuration), ..RetentionConfig::default() };
+            Limits::of(&config, &downsampling, in_force).describe()
+        };
+        let unsaid = Downsampling { yields_to_size: true, ..Downsampling::default() };
+        let hourly = Downsampling { is_on: true, yields_to_size: false, keep_ms: [None, Some(9000)] };
+        assert_eq!(ask(None, unsaid), "1s (5m resolution: 2s, 1h resolution: 3s)");
+        assert_eq!(ask(Some(0), hourly), "no limit (5m resolution: 2s, 1h resolution: 9s)");
+        assert_eq!(
+            ask(Some(5), Downsampling::default()),
+            "5ms (5m resolution: 2s, 1h resolution: 3s, but no downsampling)"
+        );
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //! `docs/format/retention.md`.
 //!
 //! Invariant: the policy in force keeps whatever any member asks for. It is narrowed only by a change that deletes
-//! nothing, by an announcement that has ended, or on a standalone node. While a member has not said what it asks for, only
-//! a confirmation sets or narrows it. The first policy of a new cluster needs no notice.
+//! nothing, or by an announcement that has ended. While a member has not said what it asks for, only a confirmation sets
+//! or narrows it. The first policy of a new cluster needs no notice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ pub(super) struct Record {
     pub is_restored: bool,
     /// Whether the cluster began without data, and has had neither a policy nor other settings since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_new: bool,
+    pub is_new: bool,
     pub announced: Option<Announcement>,
     pub approved_until_ms: TimestampMs,
     /// When a change was last found to delete nothing, but had to wait for a member that may keep more.
@@ -65,7 +65,8 @@ pub(super) struct Facts {
     pub members: BTreeSet<NodeId>,
     /// The current version of `retention.yml`.
     pub rules: RulesDigest,
-    pub is_standalone: bool,
+    /// Whether that version lacks a rule that is in force. A deletion then waits for a confirmation.
+    pub omits_rule: bool,
     /// Whether all members run a release that declares its settings.
     pub do_all_declare: bool,
     /// Whether documents that may set the retention are missing since a restore.
@@ -153,10 +154,6 @@ impl Record {
         if begins && self.in_force.is_none() {
             self.in_force = Some(Policy { limits: wanted.limits, rules: [RulesDigest::of("")].into() });
         }
-        if self.acts_as_prometheus(facts) && self.in_force.as_ref().is_none_or(|it| it.limits != wanted.limits) {
-            let rules = self.in_force.take().map_or_else(|| [RulesDigest::of("")].into(), |old| old.rules);
-            (self.in_force, self.approved_until_ms) = (Some(Policy { limits: wanted.limits, rules }), 0);
-        }
         if let Some(in_force) = &mut self.in_force {
             in_force.widen(&wanted);
         }
@@ -178,7 +175,7 @@ impl Record {
             Some(announced) if facts.now_ms < announced.measured_ms + IMPACT_AGE_MS_MAX => None,
             // A member that has just started may ask for more.
             _ if (facts.do_all_declare || is_deferred) && self.undeclared(&facts.members).next().is_some() => None,
-            _ => Some(self.question(wanted, facts)),
+            _ => Some(self.question(wanted)),
         }
     }
 
@@ -187,13 +184,12 @@ impl Record {
         // A restore with other limits is probably an accident, even if no sample is old enough yet.
         let is_suspect =
             self.is_restored && self.in_force.as_ref().is_some_and(|it| it.limits != question.wanted.limits);
-        let deletes = if self.acts_as_prometheus(facts) { impact.is_large } else { !impact.is_empty() };
         let policy = question.wanted;
         let now_ms = facts.now_ms;
         self.deferred_ms = None;
         if let Some(announced) = &mut self.announced {
             (announced.impact, announced.measured_ms) = (impact, now_ms);
-        } else if deletes || is_suspect || self.held_back(now_ms).is_some() {
+        } else if !impact.is_empty() || is_suspect || self.held_back(now_ms).is_some() {
             self.announced =
                 Some(Announcement { policy, since_ms: now_ms, is_cancelled: false, impact, measured_ms: now_ms });
         } else if self.undeclared(&facts.members).next().is_some() {
@@ -239,12 +235,9 @@ impl Record {
 
     fn is_due(&self, announced: &Announcement, facts: &Facts) -> bool {
         !announced.is_cancelled
+            && !facts.omits_rule
             && facts.settled_ms >= announced.since_ms + facts.notice_ms
             && self.undeclared(&facts.members).next().is_none()
-    }
-
-    fn acts_as_prometheus(&self, facts: &Facts) -> bool {
-        facts.is_standalone && !self.is_restored
     }
 
     fn held_back(&self, now_ms: TimestampMs) -> Option<&Impact> {
@@ -252,10 +245,10 @@ impl Record {
         all.max_by_key(|impact| impact.size_bytes).filter(|_| now_ms >= self.approved_until_ms)
     }
 
-    fn question(&self, wanted: Policy, facts: &Facts) -> Question {
+    fn question(&self, wanted: Policy) -> Question {
         let horizon = if self.is_restored && self.in_force.as_ref() == Some(&wanted) {
             Horizon::Now
-        } else if self.is_restored || (self.in_force.is_some() && !facts.is_standalone) {
+        } else if self.is_restored || self.in_force.is_some() {
             Horizon::EndOfNotice
         } else {
             // After an upgrade, data expires every day under unchanged settings. That is not worth a notice.

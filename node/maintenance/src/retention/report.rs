@@ -5,15 +5,20 @@ use std::collections::BTreeMap;
 use pharos_cluster::status::NodeName;
 use pharos_model::time::rfc3339;
 use pharos_model::{TimestampMs, byte_size};
+use pharos_storage::retention::FileSizes;
 use serde::Serialize;
 
 use super::impact::{Impact, TENANTS_NAMED_MAX};
 use super::record::{Announcement, Facts, Record};
 
+const DAY_MS: f64 = 86_400_000.0;
+
 #[derive(Clone, Debug, Serialize)]
 pub struct RetentionReport {
     /// The limits in force, or `None` before the first decision.
     pub in_force: Option<String>,
+    /// Whether neither a time nor a size limits the store.
+    pub keeps_everything: bool,
     /// The members that ask for each set of limits.
     pub requested: BTreeMap<String, Vec<NodeName>>,
     /// The members that have not said what they ask for. A node of an older release deletes by its own settings.
@@ -39,6 +44,22 @@ pub struct AnnouncedChange {
     pub summary: String,
 }
 
+/// The size of all data files, and its average growth over the time that they cover.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Growth {
+    pub bytes: u64,
+    pub bytes_per_day: u64,
+}
+
+impl Growth {
+    pub(super) fn of(sizes: &FileSizes) -> Self {
+        // All files exceed a size of zero.
+        let Some(all) = sizes.excess(0, 0) else { return Self::default() };
+        let days = all.until_ms.saturating_sub(all.from_ms).max(1) as f64 / DAY_MS;
+        Self { bytes: all.bytes, bytes_per_day: (all.bytes as f64 / days) as u64 }
+    }
+}
+
 impl RetentionReport {
     pub(super) fn of(record: &Record, facts: &Facts, failure: Option<String>) -> Self {
         let mut requested = BTreeMap::<String, Vec<NodeName>>::new();
@@ -53,7 +74,10 @@ impl RetentionReport {
         ];
         let in_force = record.in_force.as_ref().map(|policy| policy.limits.describe());
         let unreported = record.undeclared(&facts.members).map(NodeName::from).collect();
-        Self { in_force, requested, unreported, change, problems: problems.into_iter().flatten().collect() }
+        let keeps_everything =
+            record.in_force.as_ref().is_some_and(|it| it.limits.time_ms.is_none() && it.limits.size.is_none());
+        let problems = problems.into_iter().flatten().collect();
+        Self { in_force, keeps_everything, requested, unreported, change, problems }
     }
 }
 
@@ -61,7 +85,8 @@ impl AnnouncedChange {
     fn of(announced: &Announcement, record: &Record, facts: &Facts) -> Self {
         let deletes = record.impact(facts.now_ms).unwrap_or_default();
         let has_unknown_members = record.undeclared(&facts.members).next().is_some();
-        let due_ms = (!announced.is_cancelled && !has_unknown_members).then_some(announced.since_ms + facts.notice_ms);
+        let waits = announced.is_cancelled || has_unknown_members || facts.omits_rule;
+        let due_ms = (!waits).then_some(announced.since_ms + facts.notice_ms);
 
         let choices = "run `pharos cluster retention cancel` or `pharos cluster retention confirm`";
         let next = match due_ms {
@@ -70,6 +95,9 @@ impl AnnouncedChange {
             }
             None if announced.is_cancelled => {
                 "That was cancelled. Correct the settings, or run `pharos cluster retention confirm`.".to_owned()
+            }
+            None if facts.omits_rule => {
+                format!("That waits for you, because retention.yml has lost a rule. Put the rule back, or {choices}.")
             }
             None => {
                 format!("That waits for the nodes that have not reported their retention. Upgrade them, or {choices}.")

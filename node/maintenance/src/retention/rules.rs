@@ -112,6 +112,12 @@ impl RetentionRules {
         self.0.iter().any(|rule| rule.applies_to(tenant))
     }
 
+    /// Returns whether `earlier` has a rule for a tenant and a selector for which these rules have none.
+    pub(super) fn omit_a_rule_of(&self, earlier: &Self) -> bool {
+        let is_kept = |old: &Rule| self.0.iter().any(|new| new.tenant == old.tenant && new.matchers == old.matchers);
+        !earlier.0.iter().all(is_kept)
+    }
+
     /// Returns the tenants that the rules name.
     pub fn tenants(&self) -> impl Iterator<Item = &TenantId> {
         self.0.iter().filter_map(|rule| rule.tenant.as_ref())

@@ -11,13 +11,14 @@ use futures::{StreamExt, stream};
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 use pharos_storage::head::{HeadExtent, SealRule, closed_blocks};
 use pharos_storage::manifest::{Catalog, PointerError, WriterTerm};
-use pharos_storage::retention::Keep;
+use pharos_storage::retention::{Keep, RetentionRule};
 use pharos_storage::seal::{SealReport, SealWork, Sealer};
 use pharos_storage::select::PartitionReader;
 use pharos_storage::stalls::Work;
 use tracing::warn;
 
 use super::{Maintenance, NewestSamples, RaftHeadLog, SMALL_SERIES_MAX, look_pause};
+use crate::retention::RETENTION_DEFAULT_MS;
 
 /// Maximum number of small tenants that are sealed at the same time.
 const SMALL_SEALS_AT_ONCE: usize = 8;
@@ -229,7 +230,10 @@ impl PartitionPass<'_> {
                 .max_ts
                 .zip(local.cluster.meta().layouts_of(tenant))
                 .is_some_and(|(ts, layouts)| layouts.at(ts) != layouts.at(ts.saturating_add(rule.grace_ms)));
-            let lag_ms = quiet_lag_ms(&rule, has_ended, time_ms);
+            // A store that keeps everything waits as long as one with the default retention.
+            let keeps_everything =
+                retention.rule() == RetentionRule::default() && retention.of_series(tenant).is_none();
+            let lag_ms = quiet_lag_ms(&rule, has_ended, time_ms.or(keeps_everything.then_some(RETENTION_DEFAULT_MS)));
             // The lookup reads the metadata, so it is made only if a current sample would close a block.
             let if_current = SealRule { tenant_newest_ms: Some(rule.settled_ms.saturating_sub(lag_ms)), ..rule };
             if !closed_blocks(&extent, &if_current, clock.now_ms()).is_empty() {

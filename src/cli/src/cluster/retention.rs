@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::super::client::Client;
 use super::super::confirm;
 use super::super::output::Output;
+use super::super::table::bytes;
 
 pub(super) fn command() -> Command {
     Command::new("retention")
@@ -25,15 +26,15 @@ pub(super) fn command() -> Command {
         .subcommand(Command::new("cancel").about("Keep the data that the announced change would delete"))
         .after_help(
             "A change that deletes data is announced for 24 hours. A cancelled change stays a problem in the status \
-             until you correct the settings or confirm it. `confirm` and `cancel` require a node with \
-             --web.enable-admin-api.",
+             until you correct the settings or confirm it. `confirm` and `cancel` work on the node's own machine, \
+             and from elsewhere if it has --web.enable-admin-api.",
         )
 }
 
 pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
     let output = Output::of(matches);
-    let report = client.get("status/cluster").await?["data"]["retention"].take();
+    let report = client.get("status/cluster?growth=true").await?["data"]["retention"].take();
     if report.is_null() {
         bail!("this node runs a release in which each node has its own retention: use the --url of an upgraded node");
     }
@@ -59,6 +60,7 @@ pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result
 
 fn describe(report: &Value) -> String {
     let mut lines = vec![format!("in force: {}", report["in_force"].as_str().unwrap_or("nothing is deleted yet"))];
+    lines.extend(describe_growth(report));
     for (limits, nodes) in report["requested"].as_object().into_iter().flatten() {
         lines.push(format!("{limits} is set on {}", names(nodes)));
     }
@@ -68,6 +70,17 @@ fn describe(report: &Value) -> String {
     }
     lines.push(report["change"]["summary"].as_str().unwrap_or("no change is announced").to_owned());
     lines.join("\n")
+}
+
+/// Returns the lines about a store that keeps everything, and none for any other.
+pub(super) fn describe_growth(report: &Value) -> Vec<String> {
+    // A node that runs only the Alertmanager has no samples, and reports no growth.
+    let Some(growth) = report.get("growth").filter(|_| report["keeps_everything"] == true) else { return Vec::new() };
+    let mut lines = vec!["the store keeps everything until you set --storage.tsdb.retention.time or .size".to_owned()];
+    if let (Some(total), Some(daily)) = (growth["bytes"].as_u64(), growth["bytes_per_day"].as_u64()) {
+        lines.push(format!("it has {} of data files, and grows by {} a day", bytes(total), bytes(daily)));
+    }
+    lines
 }
 
 fn names(nodes: &Value) -> String {

@@ -25,10 +25,17 @@ use super::success;
 
 pub(crate) async fn status(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     let checks_start = params.flag("check_start")?;
-    let (status, configs) = tokio::join!(app.node.cluster_status(), app.config_reports());
+    let measures_growth = params.flag("growth")? && !app.flags.node.is_only_alertmanager;
+    let retention = &app.node.admin().retention_coordinator;
+    let growth = async { if measures_growth { retention.unlimited_growth().await } else { None } };
+    let (status, configs, growth) = tokio::join!(app.node.cluster_status(), app.config_reports(), growth);
+
     let mut response = with_configs(&status, &configs);
     response["node"] = json!(NodeName::from(app.node.id()));
-    response["retention"] = json!(app.node.admin().retention_coordinator.report());
+    response["retention"] = json!(retention.report());
+    if measures_growth {
+        response["retention"]["growth"] = json!(growth);
+    }
     if checks_start {
         response["start_obstacle"] = json!(start_obstacle(&app).await);
     }

@@ -1,15 +1,18 @@
 //! `status/retention`: reports the retention rules and the data that they would delete now. `admin/retention/*`
-//! confirms or cancels an announced change.
+//! confirms or cancels an announced change. A local client needs no admin API for that, so that a full disk never has to
+//! wait for a notice or a restart.
 
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use http::request::Parts;
 use pharos_maintenance::retention::{RetentionRules, Verdict};
 use pharos_node::App;
 use serde_json::json;
 
 use super::super::error::ApiError;
+use super::super::local_client::is_local;
 use super::super::params::Params;
 use super::super::patterns;
 use super::admin::allowed;
@@ -28,17 +31,23 @@ pub(crate) async fn preview(State(app): State<Arc<App>>, params: Params) -> Resu
     Ok(success(&json!({"rules": app.node.admin().retention_preview(rules.as_ref()).await?})))
 }
 
-pub(crate) async fn confirm(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    resolve(&app, Verdict::Confirm, &params).await
+pub(crate) async fn confirm(State(app): State<Arc<App>>, request: Parts, params: Params) -> Result<Response, ApiError> {
+    resolve(&app, Verdict::Confirm, &request, &params).await
 }
 
-pub(crate) async fn cancel(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    resolve(&app, Verdict::Cancel, &params).await
+pub(crate) async fn cancel(State(app): State<Arc<App>>, request: Parts, params: Params) -> Result<Response, ApiError> {
+    resolve(&app, Verdict::Cancel, &request, &params).await
 }
 
 /// The optional `id` parameter names the change that the operator has seen.
-async fn resolve(app: &App, verdict: Verdict, params: &Params) -> Result<Response, ApiError> {
-    allowed(app)?;
+async fn resolve(app: &App, verdict: Verdict, request: &Parts, params: &Params) -> Result<Response, ApiError> {
+    if !is_local(request) {
+        allowed(app).map_err(|error| {
+            let message = format!("{}, or to localhost from the node's own machine", error.message);
+            ApiError { message, ..error }
+        })?;
+    }
+
     let id = params
         .get("id")
         .map(str::parse::<i64>)

@@ -66,12 +66,7 @@ impl Run {
     pub(super) async fn restart(&mut self, machine: usize, settings: Settings) -> Result<(), Violation> {
         self.spare(machine).await?;
         self.cluster.stop(machine).await?;
-        let before = self.configured_hours();
         self.set_settings(machine, settings);
-        // A single node applies a shorter retention at once, as Prometheus does.
-        if self.cluster.machines.len() == 1 && settings.retention_hours < before {
-            self.shorten();
-        }
         self.cluster.heal().await.map(drop)
     }
 

@@ -17,7 +17,7 @@ impl Scene {
         let facts = Facts {
             members: BTreeSet::new(),
             rules: RulesDigest::of(""),
-            is_standalone: times_ms.len() == 1,
+            omits_rule: false,
             do_all_declare: true,
             is_suspended: false,
             now_ms: 1,
@@ -176,14 +176,24 @@ fn a_change_that_deletes_nothing_yet_waits_for_the_members_of_an_older_release()
 }
 
 #[test]
-fn a_standalone_node_delays_only_rules_that_delete_much() {
+fn a_single_node_announces_a_deletion() {
     let mut scene = Scene::of(&[90]);
-    scene.facts.rules = RulesDigest::of("a little");
-    scene.pass(0);
-    assert_eq!(scene.record.in_force, scene.record.wanted(&scene.facts.rules));
-    (scene.impact.is_large, scene.facts.rules) = (true, RulesDigest::of("much"));
     scene.start(0, 10);
-    assert_eq!((scene.state(), scene.record.in_force.unwrap().rules.len()), ((Some(10), true), 2));
+    scene.pass(NOTICE_MS - 1);
+    assert_eq!(scene.state(), (Some(90), true));
+    scene.pass(1);
+    assert_eq!(scene.state(), (Some(10), false));
+}
+
+#[test]
+fn the_deletion_by_a_rule_that_is_left_out_waits_for_a_confirmation() {
+    let mut scene = Scene::of(&[90]);
+    (scene.facts.rules, scene.facts.omits_rule) = (RulesDigest::of("fewer rules"), true);
+    scene.pass(0);
+    scene.pass(2 * NOTICE_MS);
+    assert_ne!(scene.record.in_force, scene.record.wanted(&scene.facts.rules));
+    scene.record.confirm(scene.facts.now_ms);
+    assert_eq!(scene.record.in_force, scene.record.wanted(&scene.facts.rules));
 }
 
 #[test]

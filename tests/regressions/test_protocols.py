@@ -54,6 +54,30 @@ def test_remote_write_does_not_resend_a_request_that_got_400(node, mock):
     assert {name: sent()[name] for name in names} == dict.fromkeys(names, 1)
 
 
+@pytest.mark.parametrize(("setting", "attempts"), [({}, 2), ({"retry_on_http_429": False}, 1)], ids=["absent", "false"])
+def test_remote_write_retries_after_429_unless_that_is_turned_off(node, mock, setting, attempts):
+    """The release dropped the samples, unless the response had `Retry-After`."""
+    sent = Counter()
+
+    def respond(request):
+        names = names_in(request)
+        sent.update(names)
+        return Response(429 if "limited" in names and sent["limited"] == 1 else 204)
+
+    queue = {"batch_send_deadline": "100ms", "max_shards": 1, **setting}
+    server = node({"remote_write": [{"url": mock(respond).url, "queue_config": queue}]})
+
+    def arrives(name):
+        write(server, [name])
+        return name in sent
+
+    eventually("samples are forwarded", lambda: arrives("before"), 30)
+    write(server, ["limited"])
+    eventually("the batch is sent", lambda: "limited" in sent, 30)
+    eventually("a later sample is forwarded", lambda: arrives("after"), 30)
+    assert sent["limited"] == attempts
+
+
 def export(server, media_type, body):
     status, headers, body = server.exchange("POST", "/api/v1/otlp/v1/metrics", body, {"Content-Type": media_type})
     return status, {name.lower(): value for name, value in headers.items()}["content-type"], body

@@ -61,7 +61,8 @@ block! {
             batch_send_deadline: PromDuration = PromDuration::from_secs(5),
             min_backoff: PromDuration = PromDuration(30),
             max_backoff: PromDuration = PromDuration::from_secs(5),
-            retry_on_http_429: bool,
+            /// Unlike in Prometheus, an absent key means true, because the samples wait on disk.
+            retry_on_http_429: Option<bool>,
             sample_age_limit: PromDuration,
         }
     }

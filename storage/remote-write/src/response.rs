@@ -54,7 +54,7 @@ pub(crate) fn judge(status: StatusCode, headers: &HeaderMap, sent: RequestSummar
             Some(Written { refused, .. }) => Verdict::Taken { refused },
             None => Verdict::Invalid,
         },
-        // A 429 with `Retry-After` is retried even without `retry_on_http_429`, because the destination asked for it.
+        // A 429 with `Retry-After` is retried even if `retry_on_http_429` is false, because the destination asked for it.
         StatusCode::TOO_MANY_REQUESTS if !sent.retry_on_429 && !headers.contains_key(RETRY_AFTER) => Verdict::Dropped,
         status if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
             Verdict::Retry { after: retry_after(headers, sent.now_ms) }

@@ -156,7 +156,7 @@ impl Sender {
             let sent = RequestSummary {
                 message,
                 counts,
-                retry_on_429: self.destination.config.queue_config.retry_on_http_429,
+                retry_on_429: self.destination.config.queue_config.retry_on_http_429.unwrap_or(true),
                 now_ms: self.clock.now_ms(),
             };
             let (verdict, reason) = match response {
@@ -348,11 +348,7 @@ struct DestinationResponse {
 
 impl DestinationResponse {
     fn reason(&self) -> String {
-        let hint = match self.status {
-            StatusCode::TOO_MANY_REQUESTS => " (set queue_config.retry_on_http_429 to retry such requests)",
-            _ => "",
-        };
-        format!("server returned HTTP status {}: {}{hint}", self.status, self.text.trim())
+        format!("server returned HTTP status {}: {}", self.status, self.text.trim())
     }
 }
 

@@ -267,8 +267,10 @@ fn scrapes_rules_and_remote_write_continue_without_a_gap() {
 
 #[test]
 fn blocks_are_imported_across_changes() {
-    let node =
-        Node::start(NO_SCRAPES, &["--cluster.partitions=2", "--storage.seal-interval=1m", "--web.enable-admin-api"]);
+    let node = Node::start(
+        NO_SCRAPES,
+        &["--cluster.partitions=2", "--storage.seal-interval=1m", "--web.enable-admin-api", import::CENTURY],
+    );
     change_at(&node, import::START_MS + MINUTE_MS, &["grow", "--partitions=7"]);
     change_at(&node, import::START_MS + 3 * MINUTE_MS, &["spread", "--job=a"]);
     for _ in 0..2 {

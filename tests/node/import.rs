@@ -14,8 +14,10 @@ use prometheus::Registry;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{NO_SCRAPES, Node, binary, eventually, now_ms};
+use crate::harness::{NO_SCRAPES, Node, binary, eventually};
 
+/// The retention that an import of the fixture block needs.
+pub const CENTURY: &str = "--storage.tsdb.retention.time=100y";
 /// The start time of the fixture block, in milliseconds.
 pub const START_MS: i64 = 1_700_006_400_000;
 /// A range that covers the whole block.
@@ -92,7 +94,7 @@ pub fn check(found: &BTreeMap<String, Vec<(i64, Vec<f64>)>>) {
 
 #[test]
 fn queries_return_the_samples_of_an_imported_block() {
-    let node = Node::start(NO_SCRAPES, &[]);
+    let node = Node::start(NO_SCRAPES, &[CENTURY]);
     let listed = import(&kept_block(), &node, &["--dry-run"]);
     let table = text(&listed);
     assert!(listed.status.success() && table.contains("2023-11-15T00:00:00Z") && table.contains(" 11 "), "{table}");
@@ -132,7 +134,7 @@ fn blocks_come_from_a_bucket_and_leave_no_download() {
             bucket.put(&format!("01HF8Q2ZZZ000000000000TEST/{file}"), bytes.into()).await.unwrap();
         }
     });
-    let node = Node::start(NO_SCRAPES, &[]);
+    let node = Node::start(NO_SCRAPES, &[CENTURY]);
     let from_bucket = |download_dir: &Path| {
         let mut command = importing(Path::new("s3://test/thanos"), &node);
         command.arg("--download-dir").arg(download_dir).envs(environment.clone()).output().unwrap()
@@ -177,7 +179,7 @@ pub fn counts(node: &Node) -> BTreeMap<String, usize> {
 #[test]
 fn an_import_goes_on_after_a_kill_of_either_side() {
     const BLOCKS: usize = 40;
-    let mut node = Node::start(NO_SCRAPES, &["--storage.checkpoint-interval=1s"]);
+    let mut node = Node::start(NO_SCRAPES, &["--storage.checkpoint-interval=1s", CENTURY]);
     let folder = blocks(BLOCKS);
     let command = || importing(folder.path(), &node).stdout(Stdio::null()).spawn().unwrap();
     let mut first = command();
@@ -203,14 +205,13 @@ fn an_import_goes_on_after_a_kill_of_either_side() {
 #[test]
 fn a_failed_import_reports_its_reason() {
     let node = Node::start(NO_SCRAPES, &["--storage.tsdb.retention.time=30d"]);
-    assert_eq!(node.write(&[(&[("__name__", "now")], &[(now_ms(), 1.0)])]).0, 204);
     let old = import(&kept_block(), &node, &[]);
     assert!(old.status.code() == Some(1) && text(&old).contains("retention, which is 30d"), "{}", text(&old));
     let empty = tempfile::tempdir().unwrap();
     let nothing = import(empty.path(), &node, &[]);
     assert!(nothing.status.code() == Some(1) && text(&nothing).contains("has no blocks"), "{}", text(&nothing));
 
-    let node = Node::start(NO_SCRAPES, &[]);
+    let node = Node::start(NO_SCRAPES, &[CENTURY]);
     let folder = blocks(2);
     let damaged = folder.path().join("01HF8Q2ZZZ0000000000000000/index");
     let mut index = std::fs::read(&damaged).unwrap();

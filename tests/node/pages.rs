@@ -6,7 +6,7 @@ use std::process::Command;
 use pharos_test_skip::{installed, skip};
 
 use crate::harness::{BINARY, NO_SCRAPES, Node, exchange, now_ms};
-use crate::import::{import, kept_block};
+use crate::import::{CENTURY, import, kept_block};
 
 /// Returns the DOM of a page after its scripts have run.
 pub fn rendered(url: &str) -> String {
@@ -101,7 +101,7 @@ fn the_page_of_the_store_has_files_and_their_tenant() {
     if !can_look() {
         return;
     }
-    let node = Node::start(NO_SCRAPES, &[]);
+    let node = Node::start(NO_SCRAPES, &[CENTURY]);
     assert!(import(&kept_block(), &node, &[]).status.success());
     look(&node, &[("store", &["Levels", "2023-11-1", "anonymous"])]);
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::command_line::text;
 use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, binary, eventually};
-use crate::import::{blocks, check, found, import, kept_block};
+use crate::import::{CENTURY, blocks, check, found, import, kept_block};
 
 const ADMIN: &str = "--web.enable-admin-api";
 /// A time within the imported blocks.
@@ -37,7 +37,7 @@ fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
 
 #[test]
 fn data_files_are_listed_measured_checked_and_repaired() {
-    let node = Node::start(NO_SCRAPES, &[ADMIN]);
+    let node = Node::start(NO_SCRAPES, &[ADMIN, CENTURY]);
     let folder = blocks(4);
     assert!(import(folder.path(), &node, &[]).status.success());
     let data = data(&node);
@@ -101,7 +101,7 @@ fn a_folder_without_a_store_is_an_error() {
 
 #[test]
 fn exported_blocks_are_imported_again() {
-    let [first, second] = [(); 2].map(|()| Node::start(NO_SCRAPES, &[ADMIN]));
+    let [first, second] = [(); 2].map(|()| Node::start(NO_SCRAPES, &[ADMIN, CENTURY]));
     assert!(import(&kept_block(), &first, &[]).status.success());
     let folder = tempfile::tempdir().unwrap();
     let data = data(&first);

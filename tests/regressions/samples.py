@@ -18,6 +18,8 @@ START = 33_731 * 14 * HOUR
 SEAL_DELAY = 66 * MINUTE
 
 ADMIN = "--web.enable-admin-api"
+# An import is measured from now, so old blocks need this.
+CENTURY = "--storage.tsdb.retention.time=100y"
 LIFECYCLE = "--web.enable-lifecycle"
 ONE_PARTITION = "--cluster.partitions=1"
 # The seal interval also sets how often a node looks for work. This one makes it look every second.

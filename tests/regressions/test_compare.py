@@ -13,7 +13,7 @@ import alerts
 import pytest
 from blocks_of_promtool import usual_value, write_blocks
 from mocks import Request, Response, as_json, mock_fixture  # noqa: F401
-from samples import HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, now, output, reload, run, series, url, write
+from samples import HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, confirm_deletion, now, output, reload, run, series, url, write
 from servers import Server, Servers, eventually
 from thanos_blocks import write_block
 from thanos_query import ThanosQuery
@@ -186,8 +186,10 @@ def test_expiring_blocks_and_the_alerts_before_the_rules_start_are_no_difference
     write_blocks(tmp_path / "new", {"up": times[4 * 60 :], "ALERTS": times[4 * 60 : -6 * 60]})
     write_blocks(tmp_path / "new", {"ALERTS": times[-60:]})
     old = prometheus_on(group, tmp_path / "old", retention=retention)
-    new = group.pharos(pharos, ONE_PARTITION, retention).ready()
+    new = group.pharos(pharos, ONE_PARTITION, LIFECYCLE, LONG_RETENTION).ready()
     output(pharos, "import", tmp_path / "new", f"--url={url(new)}")
+    reload(new, "storage: {tsdb: {retention: {time: 60h}}}")
+    confirm_deletion(new)
     (tmp_path / "log").write_text("ALERTS\ncount_over_time(up[6h])\n")
 
     said = output(pharos, "compare", url(old), f"--url={url(new)}", f"--until={END // 1000}", f"--query-log={tmp_path}/log", ONLY_SAMPLES)

@@ -85,7 +85,7 @@ def test_the_last_files_of_an_idle_partition_are_downsampled(group, pharos):
 
 def test_an_imported_file_is_kept_as_hourly_data(group, pharos, tmp_path):
     output(pharos, "store", "export", sealed_store(group, pharos, "m", minutes(1, 4)), tmp_path / "blocks")
-    server = group.pharos(pharos, *FLAGS, RETENTION).ready()
+    server = group.pharos(pharos, *FLAGS[:-1], "--storage.retention.resolution-1h=100y", RETENTION).ready()
     output(pharos, "import", tmp_path / "blocks", f"--url={url(server)}")
     expire(server)
     assert count(server) == 3

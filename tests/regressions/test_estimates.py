@@ -203,7 +203,7 @@ def test_imported_blocks_of_thanos_give_estimates_too(pair, group, pharos, tmp_p
     samples = {f"{one.labels['__name__']} instance={one.labels['instance']} job=j": one.samples for one in floats()}
     for first, end, resolution in [(0, 6, HOUR), (6, 8, 5 * MINUTE), (8, HOURS + 1, 0)]:
         write_block(tmp_path, samples, (at(first), at(end)), {}, resolution)
-    imported = Pair(pair.prometheus, start_pharos(group, pharos, "10m", "100h", "102h"))
+    imported = Pair(pair.prometheus, start_pharos(group, pharos, "10m", "100y", "100y"))
     output(pharos, "import", tmp_path, f"--url={url(imported.pharos)}")
 
     for function in ("rate", "irate"):

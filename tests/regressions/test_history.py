@@ -6,6 +6,7 @@ import shutil
 import pytest
 from samples import (
     ADMIN,
+    CENTURY,
     HOUR,
     LIFECYCLE,
     MINUTE,
@@ -31,8 +32,8 @@ from servers import eventually, servers
 # One worker runs these tests, so that the archive is made only once.
 pytestmark = pytest.mark.xdist_group("archive")
 
-HOURLY_FOR_A_YEAR = ["--storage.seal-interval=2m", "--storage.downsampling", "--storage.retention.resolution-1h=1y"]
-FLAGS = [ONE_PARTITION, ADMIN, LIFECYCLE, *HOURLY_FOR_A_YEAR]
+HOURLY_FOR_A_CENTURY = ["--storage.seal-interval=2m", "--storage.downsampling", "--storage.retention.resolution-1h=100y"]
+FLAGS = [ONE_PARTITION, ADMIN, LIFECYCLE, *HOURLY_FOR_A_CENTURY]
 # Blocks of two minutes are compacted into files of 24 minutes, and those into files of 168 minutes.
 FIRST_FILE_END, SECOND_FILE_END = 168, 192
 HOURLY_FILES = 'pharos_storage_downsampled_files{resolution="1h"}'
@@ -176,7 +177,7 @@ def test_samples_written_after_a_deletion_are_visible(group, pharos):
 
 def test_exports_of_two_stores_with_the_same_times_are_both_imported(group, pharos, tmp_path):
     """The release gave both blocks the same ID, so the second import reported success and stored nothing."""
-    server = group.pharos(pharos, ONE_PARTITION).ready()
+    server = group.pharos(pharos, ONE_PARTITION, CENTURY).ready()
     for name in ["first", "second"]:
         output(pharos, "store", "export", sealed_store(group, pharos, name, minutes(1, 4)), tmp_path / name)
         output(pharos, "import", tmp_path / name, f"--url={url(server)}")

@@ -6,13 +6,13 @@ import shutil
 import pytest
 from blocks_of_promtool import write_blocks
 from nodes import log_of
-from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, QUICK_SEALS, confirm, confirm_deletion, output, push_document, reload, run, series, total, url, write
+from samples import ADMIN, CENTURY, HOUR, LIFECYCLE, MINUTE, QUICK_SEALS, confirm, confirm_deletion, now, output, push_document, reload, run, series, total, url, write
 from servers import eventually
 from thanos_blocks import write_block
 
 # A block of 18 hours and a day begin at this time.
 BEGIN = 6560 * 72 * HOUR
-FLAGS = ["--cluster.partitions=2", ADMIN, LIFECYCLE, QUICK_SEALS]
+FLAGS = ["--cluster.partitions=2", ADMIN, LIFECYCLE, QUICK_SEALS, CENTURY]
 
 
 def hours(first, end, offset=0):
@@ -27,6 +27,11 @@ def retention(time):
     return f"storage: {{tsdb: {{retention: {{time: {time}}}}}}}"
 
 
+def retention_since(number):
+    """Returns a retention that now reaches back to this hour. It moves on, so the next minutes should have no samples."""
+    return retention(f"{now() // 1000 - hour(number):.0f}s")
+
+
 def imported(pharos, server, folder, *flags):
     done = run(pharos, "import", folder, f"--url={url(server)}", "-o", "json", *flags)
     print(done)
@@ -37,14 +42,26 @@ def count(server, selector="up"):
     return total(server, f"count_over_time({selector}[5d])", BEGIN + 96 * HOUR)
 
 
+def test_what_the_first_current_sample_would_delete_is_refused(group, pharos, tmp_path):
+    """The release exited with 0, and the samples were gone a minute after the first push."""
+    times = range(now() - 30 * 24 * HOUR, now() - 29 * 24 * HOUR, HOUR)
+    write_block(tmp_path, {"up": [(time, 1) for time in times]}, (times[0], times[-1] + 1), {})
+    server = group.pharos(pharos, "--cluster.partitions=1", LIFECYCLE).ready()
+    done = run(pharos, "import", tmp_path, f"--url={url(server)}")
+    assert done.returncode == 1 and "retention, which is 15d" in done.stderr and "--storage.tsdb.retention.time=32d" in done.stderr, done
+    assert total(server, "count_over_time(up[40d])") == 0
+    reload(server, retention("32d"))
+    assert imported(pharos, server, tmp_path) == (0, len(times))
+
+
 def test_a_repeated_import_sends_exactly_what_is_missing(group, pharos, tmp_path):
-    write_blocks(tmp_path, {f'up{{instance="{at}"}}': hours(0, 18) for at in range(5)})
+    write_blocks(tmp_path, {f'up{{instance="{at}"}}': [*hours(0, 9), *hours(10, 19)] for at in range(5)})
     per_hour = 5 * 60
-    server = group.pharos(pharos, *FLAGS, config=retention("30h")).ready()
+    server = group.pharos(pharos, *FLAGS, config=retention_since(9.5)).ready()
     write(server, series("newest", [BEGIN + 40 * HOUR]))
-    assert imported(pharos, server, tmp_path) == (1, 8 * per_hour)
-    reload(server, retention("30d"))
-    assert imported(pharos, server, tmp_path) == (0, 10 * per_hour)
+    assert imported(pharos, server, tmp_path) == (1, 9 * per_hour)
+    reload(server, retention("100y"))
+    assert imported(pharos, server, tmp_path) == (0, 9 * per_hour)
     assert imported(pharos, server, tmp_path) == (0, 0)
     assert count(server) == 18 * per_hour
 
@@ -56,7 +73,7 @@ def test_a_repeated_import_sends_exactly_what_is_missing(group, pharos, tmp_path
     reload(server, retention("1h"))
     confirm_deletion(server)
     eventually("the import has expired", lambda: count(server) == 0, 60)
-    reload(server, retention("30d"))
+    reload(server, retention("100y"))
     assert imported(pharos, server, tmp_path) == (0, 18 * per_hour)
     assert count(server) == 18 * per_hour
 

@@ -4,14 +4,14 @@ import json
 import math
 
 import pytest
-from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, QUICK_SEALS, metric, output, reload, run, series, total, url, write
+from samples import ADMIN, CENTURY, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, QUICK_SEALS, metric, output, reload, run, series, total, url, write
 from servers import eventually
-from test_import import BEGIN, hour, imported, retention
+from test_import import BEGIN, hour, imported, retention, retention_since
 from thanos_blocks import increase, write_block
 
 FIVE_MINUTES = 5 * MINUTE
 REPLICAS = "--replica-label=replica"
-HOURLY_FOR_A_YEAR = "--storage.retention.resolution-1h=1y"
+HOURLY_FOR_A_CENTURY = "--storage.retention.resolution-1h=100y"
 FLAGS = [ADMIN, LIFECYCLE, QUICK_SEALS]
 
 
@@ -108,7 +108,7 @@ def test_outages_are_filled_whichever_resolutions_the_replicas_have(group, pharo
     for site, (first, second, outage, resets) in cases.items():
         write_replica(site, "a", first, [outage], resets)
         write_replica(site, "b", second, [], resets)
-    server = group.pharos(pharos, ONE_PARTITION, *FLAGS, HOURLY_FOR_A_YEAR, config=retention("40h")).ready()
+    server = group.pharos(pharos, ONE_PARTITION, *FLAGS, HOURLY_FOR_A_CENTURY, config=retention("40h")).ready()
     assert imported(pharos, server, tmp_path, REPLICAS)[0] == 0
     assert set(graph(server, 'up{site="raw"}', 0.1, 12, 7 * MINUTE)) == {1}
     assert max(graph(server, 'rate(seconds_total{site="restarts"}[5h])', 5, 12)) < 1.25
@@ -127,7 +127,7 @@ def test_a_backfilled_block_does_not_stand_in_for_the_downsampled_one(group, pha
     write_block(tmp_path, {"up": samples["up"]}, (at(0), at(6)), {})
     meta = write_block(tmp_path, samples, (at(0), at(6)), {}, HOUR) / "meta.json"
     meta.write_text(meta.read_text().replace('"sources": [', f'"sources": ["{"1" * 26}",'))
-    server = group.pharos(pharos, ONE_PARTITION).ready()
+    server = group.pharos(pharos, ONE_PARTITION, CENTURY).ready()
     assert imported(pharos, server, tmp_path)[0] == 0
     check(server, 6)
 
@@ -137,7 +137,7 @@ def test_the_retention_chooses_the_resolution_and_a_longer_one_refines_it(group,
     write_block(tmp_path, samples, (at(0), at(10)), {}, FIVE_MINUTES)
     for resolution in (0, FIVE_MINUTES, HOUR):
         write_block(tmp_path, samples, (at(10), at(30)), {}, resolution)
-    server = group.pharos(pharos, ONE_PARTITION, *FLAGS, HOURLY_FOR_A_YEAR, config=retention("200m")).ready()
+    server = group.pharos(pharos, ONE_PARTITION, *FLAGS, HOURLY_FOR_A_CENTURY, config=retention("200m")).ready()
     assert "keeps only a lower resolution" in output(pharos, "import", tmp_path, f"--url={url(server)}")
     assert imported(pharos, server, tmp_path) == (0, 0)
     check(server, 30)
@@ -154,11 +154,11 @@ def test_the_retention_chooses_the_resolution_and_a_longer_one_refines_it(group,
 
 def test_what_is_not_stored_is_named_by_every_run(group, pharos, tmp_path):
     samples = scraped(40)
-    spans = [(at(first), at(first + 10)) for first in range(0, 40, 10)]
+    spans = [(at(0), at(9)), *((at(first), at(first + 10)) for first in range(10, 40, 10))]
     old, damaged, whole = (write_block(tmp_path, samples, span, {}, HOUR) for span in spans[:3])
     histograms = write_block(tmp_path, samples | {"native": samples["up"]}, spans[3], {}, HOUR)
     (damaged / "chunks/000001").write_bytes((damaged / "chunks/000001").read_bytes()[:-1])
-    server = group.pharos(pharos, ONE_PARTITION, *FLAGS, config=retention("1799m59s999ms")).ready()
+    server = group.pharos(pharos, ONE_PARTITION, *FLAGS, config=retention_since(9.5)).ready()
     reasons = {
         old.name: "--storage.retention.resolution-1h",
         damaged.name: "it is damaged",

@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from samples import ADMIN, HOUR, ONE_PARTITION, output, total, url
+from samples import ADMIN, CENTURY, HOUR, ONE_PARTITION, output, total, url
 from servers import Server
 from test_import_series import BEGIN, REPLICAS, counter, minutes, report, stored, write_hours
 from thanos_blocks import write_block
@@ -19,7 +19,7 @@ LAGS = {"lag replica=db1": FIRST, "lag replica=db2": FIRST}
 
 @pytest.fixture
 def server(group, pharos):
-    return group.pharos(pharos, ONE_PARTITION, ADMIN).ready()
+    return group.pharos(pharos, ONE_PARTITION, ADMIN, CENTURY).ready()
 
 
 def import_after_deletion(pharos: str, server: Server, folder: Path) -> None:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from samples import HOUR, MINUTE
+from samples import CENTURY, HOUR, MINUTE
 from servers import Server
 from test_import_series import BEGIN, name_of, report, stored
 from thanos_blocks import STALE, write_block
@@ -183,7 +183,7 @@ def test_each_series_equals_the_truth_and_only_planted_flaws_are_refused(group, 
     if seed % 3:
         write_flaws(bucket)
     flags = [f"--replica-label={label}" for label in bucket.replica_labels]
-    server = group.pharos(pharos, "--cluster.partitions=2").ready()
+    server = group.pharos(pharos, "--cluster.partitions=2", CENTURY).ready()
 
     if seed % 2:
         report(pharos, server, tmp_path, *flags, f"--since={BEGIN // 1000 + bucket.rng.randrange(END * 3600)}")

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from samples import ADMIN, HOUR, MINUTE, ONE_PARTITION, output, query, run, total, url
+from samples import ADMIN, CENTURY, HOUR, MINUTE, ONE_PARTITION, output, query, run, total, url
 from servers import Server
 from thanos_blocks import STALE, Samples, write_block
 
@@ -45,7 +45,7 @@ def stored(server: Server, name: str, first: int = 0, end: int = 24) -> dict[str
 
 @pytest.fixture
 def server(group, pharos):
-    return group.pharos(pharos, ONE_PARTITION, ADMIN).ready()
+    return group.pharos(pharos, ONE_PARTITION, ADMIN, CENTURY).ready()
 
 
 def test_an_hour_in_which_one_replica_could_not_reach_a_target_is_filled(server, pharos, tmp_path):

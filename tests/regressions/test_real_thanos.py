@@ -12,7 +12,7 @@ import thanos
 from backup_copies import start_s3
 from mocks import STATIC_KEYS, ListedStore, environment, mock_fixture  # noqa: F401
 from nodes import owner_of, store_flag, store_of, wait_until_shipped
-from samples import HOUR, MINUTE, now, output, query, series, url, write
+from samples import CENTURY, HOUR, MINUTE, now, output, query, series, url, write
 from servers import eventually
 from test_import import BEGIN
 from test_import_downsampled import FIVE_MINUTES, REPLICAS, at, by_hour, graph, scraped
@@ -204,7 +204,7 @@ def test_each_series_of_a_seeded_bucket_equals_the_truth_after_the_compactor(gro
     thanos.compact(generated.folder, tmp_path / "compactor", *(merges_receivers if seed % 2 else []))
     assert set(generated.folder.iterdir()) - before, "no blocks were merged"
 
-    server = group.pharos(pharos, "--cluster.partitions=2").ready()
+    server = group.pharos(pharos, "--cluster.partitions=2", CENTURY).ready()
     code, result = report(pharos, server, generated.folder, *(f"--replica-label={label}" for label in generated.replica_labels))
     assert (code, result["refused"]) == (0, [])
     seeded.check_truth(server, generated)

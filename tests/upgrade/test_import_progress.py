@@ -6,9 +6,9 @@ import shlex
 import old_history
 import pytest
 from conftest import group, pharos  # noqa: F401
-from samples import HOUR, metric, output, reload, run, series, url, write
+from samples import HOUR, metric, now, output, reload, run, series, url, write
 from servers import eventually
-from test_import import FLAGS, count, imported, retention
+from test_import import FLAGS, count, imported, retention, retention_since
 from test_import_downsampled import at, scraped
 from test_import_histograms import KEPT_BLOCK
 from test_import_series import REPLICAS, counter, minutes, report, stored, write_hours
@@ -25,15 +25,15 @@ def upgrade(server, program):
 
 def test_an_import_that_a_release_left_incomplete_is_completed(group, pharos, tmp_path):  # noqa: F811
     released = os.environ["PHAROS_RELEASED"]
-    write_block(tmp_path, scraped(18), (at(0), at(18)), {})
-    server = group.pharos(released, *FLAGS, config=retention("30h")).ready()
-    write(server, series("newest", [at(40)]))
+    write_block(tmp_path, scraped(18, outages=[(9, 10)]), (at(0), at(18)), {})
+    server = group.pharos(released, *FLAGS, config=retention_since(9.5)).ready()
+    write(server, series("newest", [now()]))
     run(released, "import", tmp_path, f"--url={url(server)}")
     assert count(server) == 8 * 60
-    reload(server, retention("30d"))
+    reload(server, retention("100y"))
     upgrade(server, pharos)
     output(pharos, "import", tmp_path, f"--url={url(server)}")
-    assert count(server) == 18 * 60
+    assert count(server) == 17 * 60
 
 
 def test_samples_that_a_release_has_removed_are_sent_again(group, pharos, tmp_path):  # noqa: F811

@@ -180,7 +180,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Returns the times from which samples are retained. Retention would delete older samples at its next check.
+    /// Returns the times from which samples are retained. Retention would delete older samples at its next check, or as
+    /// soon as the tenant receives a current sample.
     async fn kept_from(
         &self,
         tenant: &TenantId,
@@ -204,7 +205,13 @@ impl Admin {
                 sizes.excess(bytes_max, self.local.bytes().saturating_add(bytes)).map(|excess| excess.until_ms);
         }
 
-        let from_ms = |keep_ms: Option<i64>| keep_ms.map(|keep_ms| newest_ms.saturating_sub(keep_ms)).max(by_size_ms);
+        // What is downsampled before it expires outlives a current sample for as long as the downsampled data does.
+        let coarsest_ms = policy.downsampled_ms().into_iter().flatten().max().filter(|_| policy.needs_downsampling());
+        let now_ms = self.clock.now_ms();
+        let by_age_ms = |keep_ms: i64| {
+            newest_ms.saturating_sub(keep_ms).max(now_ms.saturating_sub(keep_ms.max(coarsest_ms.unwrap_or(0))))
+        };
+        let from_ms = |keep_ms: Option<i64>| keep_ms.map(by_age_ms).max(by_size_ms);
         // Downsampled files are kept at least as long as raw ones.
         let downsampled =
             |own_ms: Option<i64>| from_ms(rules.longest_ms().map(|raw_ms| raw_ms.max(own_ms.unwrap_or(0))));

@@ -9,7 +9,7 @@ use pharos_test_skip::skip;
 use super::sources::root;
 use crate::command_line::text;
 use crate::harness::{NO_SCRAPES, Node, binary};
-use crate::import::{found, import, kept_block};
+use crate::import::{CENTURY, found, import, kept_block};
 
 /// Python code that prints the name, time and value in `rows`, skipping histograms and NaN.
 const PRINT: &str = "
@@ -31,7 +31,7 @@ fn reads_what_queries_do(module: &str, script: &str) {
     if !imported.is_ok_and(|output| output.status.success()) {
         return skip(&format!("{python} lacks the package {module}"));
     }
-    let node = Node::start(NO_SCRAPES, &["--web.enable-admin-api"]);
+    let node = Node::start(NO_SCRAPES, &["--web.enable-admin-api", CENTURY]);
     assert!(import(&kept_block(), &node, &[]).status.success());
     for (flag, file) in [("--sql", "samples.sql"), ("--paths", "files.txt")] {
         let listed = binary().args(["store", "ls", "data", flag]).current_dir(&node.folder).output().unwrap();

@@ -176,7 +176,7 @@ fn a_node_that_was_paused_while_tenants_registered_reads_and_writes_their_partit
 fn imports_scrapes_rules_and_deletions_follow_the_layout() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let exporter = runtime.block_on(TestServer::start(|_| metrics("scraped 1\n".to_owned())));
-    let node = Node::start(NO_SCRAPES, &["--web.enable-lifecycle", "--web.enable-admin-api"]);
+    let node = Node::start(NO_SCRAPES, &["--web.enable-lifecycle", "--web.enable-admin-api", crate::import::CENTURY]);
     set_limits(std::slice::from_ref(&node));
     let imported = crate::import::import(crate::import::blocks(4).path(), &node, &[]);
     assert!(imported.status.success(), "{imported:?}");

@@ -66,10 +66,10 @@ done
 for text in '--auth.required' '--auth.operator-token-file' 'team: a'; do
 	expect statefulset.yaml "$text" "${auth[@]}"
 done
-if helm template try pharos --set objectStore.url=s3://bucket/prefix --set auth.required=true 2>/dev/null >/dev/null; then
-	echo "the chart requires auth.yml without a token to push it" >&2
-	exit 1
-fi
+expect statefulset.yaml '--auth.operator-token-file'
+for template in secrets.yaml statefulset.yaml rollback.yaml; do
+	expect "$template" try-pharos-operator-token --set auth.required=true
+done
 if helm template try pharos 2>/dev/null >/dev/null; then
 	echo "the chart takes values without an object store" >&2
 	exit 1

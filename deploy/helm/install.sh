@@ -10,13 +10,22 @@ k() { kubectl --namespace monitoring "$@"; }
 chart() { helm "$1" try pharos --timeout 2m --set objectStore.url=s3://bucket/prefix "${@:2}" 2> >(grep -v "symbolic link" >&2) >/dev/null; }
 fail() { echo "$*" >&2; k get all,pvc >&2; exit 1; }
 
+# A kubelet starts no pod before the Secrets of its volumes exist.
+has_secrets() {
+	for secret in $(k get "$1" --output=jsonpath='{.spec.volumes[*].projected.sources[*].secret.name}'); do
+		k get secret "$secret" || return 1
+	done
+}
 pretend() {
 	local ready status
 	while sleep 0.3; do
 		ready="{\"type\": \"Ready\", \"status\": \"True\", \"lastTransitionTime\": \"$(date --utc +%FT%TZ)\"}"
 		for pod in $(k get pods --field-selector=status.phase=Pending --output=name); do
 			case "$pod" in
-			*-drain-* | *-remove-*) status='"phase": "Succeeded"' ;;
+			*-drain-* | *-remove-*)
+				has_secrets "$pod" || continue
+				status='"phase": "Succeeded"'
+				;;
 			*) status="\"phase\": \"Running\", \"conditions\": [$ready]" ;;
 			esac
 			k patch "$pod" --subresource=status --patch "{\"status\": {$status}}" || true
@@ -32,6 +41,7 @@ is() {
 	done
 }
 authority() { k get secret try-pharos-tls --output=jsonpath='{.data.ca\.crt}'; }
+token() { k get secret try-pharos-operator-token --output=jsonpath='{.data.token}'; }
 all_of() { k get "$1" --output=jsonpath="{range .items[*]}{$2}{'\n'}{end}" | sort -u; }
 
 # Only claims that are bound, and of a class that allows it, can grow.
@@ -79,6 +89,7 @@ trap 'kill %1' EXIT
 chart install --wait
 is pods 3
 before="$(authority)"
+first_token="$(token)"
 account=system:serviceaccount:monitoring:try-pharos
 [ "$(k auth can-i list pods --all-namespaces --as="$account")" = yes ] || fail "nodes may not see pods"
 [ "$(k auth can-i list secrets --as="$account")" = no ] || fail "nodes may see secrets"
@@ -108,4 +119,9 @@ chart install --wait
 is pods 3
 is pvc 3
 [ "$before" = "$(authority)" ] || fail "nodes would not know each other: the authority of their certificates changed"
-echo "as it was"
+[ "$first_token" = "$(token)" ] || fail "clients would be refused: the operator token changed"
+echo "as it was; shrinking in the upgrade that generates the token"
+k delete secret try-pharos-operator-token >/dev/null
+chart upgrade --reuse-values --set replicas=2 --wait
+is pods 2
+[ -n "$(token)" ] || fail "there is no operator token"

@@ -191,6 +191,24 @@ fn users_of_the_web_configuration_get_grants_and_tokens_need_no_password() {
 }
 
 #[test]
+fn without_a_policy_the_operator_token_replaces_a_password_and_no_password_replaces_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let web = folder.path().join("web.yml");
+    std::fs::write(&web, json!({"basic_auth_users": {"ann": bcrypt::hash("one", 4).unwrap()}}).to_string()).unwrap();
+    let operator = Token::new();
+    let files = [format!("--web.config.file={}", web.display()), operator.operator_flag(folder.path())];
+    let node =
+        Node::start_in(folder.path(), NO_SCRAPES, &[ADMIN_API, "--web.open-health-checks", &files[0], &files[1]]);
+    let status = |authorization: &str| {
+        let headers = [("x-forwarded-for", "192.0.2.1"), ("authorization", authorization)];
+        send("GET /api/v1/status/retention HTTP/1.1", &node.address, &headers, b"").unwrap().0
+    };
+    assert_eq!(status(&format!("Bearer {}", operator.text)), 200);
+    assert_eq!(status(&format!("Bearer {}", Token::new().text)), 401);
+    assert_eq!(status(&basic("ann", "one")), 401);
+}
+
+#[test]
 fn roles_apply_below_a_route_prefix() {
     let node = Node::start_below("/prometheus", &[ADMIN_API, "--web.route-prefix=/prometheus"]);
     let [operator, reader] = [(); 2].map(|()| Token::new());

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 from mocks import Certificate
-from samples import output, run
+from routes import ADMIN_ROUTES, routes, send
+from samples import LIFECYCLE, ONE_PARTITION, now, output, run, series, total, url, write
 from servers import eventually
 
 CHART = Path(os.environ.get("PHAROS_CHART") or Path(__file__).parents[2] / "deploy/helm/pharos").resolve()
@@ -157,6 +158,52 @@ def test_probes_and_hooks_reach_a_node_with_tls_a_token_and_a_prefix(render, gro
         output(pharos, *(re.sub(r"//\w+:9090", f"//127.0.0.1:{server.port}", word).replace("/etc/", folder) for word in arguments))
     config = next(one for one in of_kind(objects, "ConfigMap") if "prometheus.yml" in one["data"])["data"]["prometheus.yml"]
     assert all(line in config for line in ["metrics_path: /pharos/metrics", "scheme: https", "server_name: svc.example"])
+
+
+def start_as_in_a_pod(objects, group, pharos, root, *more):
+    """Starts a node with the chart's flags for access and its generated Secrets. Returns it and the text that replaces `/etc/`."""
+    encoded = {one["metadata"]["name"]: one.get("data", {}) for one in of_kind(objects, "Secret")}
+    secrets = {name: {key: base64.b64decode(value).decode() for key, value in data.items()} for name, data in encoded.items()}
+    etc = mount(pod(objects), secrets, root)
+    flags = [flag for flag in pod(objects)["spec"]["containers"][0]["args"] if flag.startswith(("--web.", "--auth.")) and "shutdown-delay" not in flag]
+    return group.pharos(pharos, ONE_PARTITION, *(flag.replace("/etc/", etc) for flag in flags), *more), etc
+
+
+def test_other_pods_reach_no_admin_route(render, group, pharos, tmp_path):
+    """The release let them read a receiver's secret, delete all series and replace prometheus.yml."""
+    features = [LIFECYCLE, "--web.enable-mimir-api", "--web.enable-pushgateway"]
+    server = start_as_in_a_pod(render(), group, pharos, tmp_path / "node", *features)[0].ready()
+    write(server, series("m", [now()]))
+    document = "/api/v1/config/documents/alertmanager.yml"
+    assert server.ask("PUT", f"{document}?expected=0", json.dumps(ALERTMANAGER).encode())[0] == 200
+    forwarded = {"X-Forwarded-For": "192.0.2.1"}
+    assert server.ask("GET", document, headers=forwarded)[0] == 401
+
+    responses = {route: send(server, route, forwarded) for route in routes()}
+    assert {route for route, (status, _) in responses.items() if status == 401} == ADMIN_ROUTES
+    assert [route for route, (status, body) in responses.items() if status == 0 or b"hunter2" in body] == []
+    assert total(server, "m") == 1
+
+    # A mode that only reports must not open what was closed.
+    assert server.ask("PUT", "/api/v1/config/documents/auth.yml?expected=0", b"mode: report")[0] == 200
+    other_token = {"Authorization": f"Bearer {run(pharos, 'auth', 'token').stdout.strip()}"}
+    for headers in [forwarded, forwarded | other_token, {"Host": "rebound.example"}, {"X-Prometheus-Scrape-Timeout-Seconds": "10"}]:
+        assert server.ask("GET", document, headers=headers)[0] in (401, 403), headers
+    assert b"hunter2" in server.ask("GET", document, headers=other_token)[1]
+
+
+def test_hooks_and_holders_of_the_generated_token_reach_admin_routes(render, group, pharos, tmp_path):
+    objects = render()
+    (secret,) = [one for one in of_kind(objects, "Secret") if "token" in one.get("data", {})]
+    assert secret["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep"
+    assert secret not in render(), "each installation has its own token"
+    server, etc = start_as_in_a_pod(objects, group, pharos, tmp_path / "node")
+    write(server.ready(), series("m", [now()]))
+
+    hook = pod(objects)["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"]["command"][1:]
+    output(pharos, *(word.replace("http://localhost:9090", url(server)).replace("/etc/", etc) for word in hook))
+    headers = {"X-Forwarded-For": "192.0.2.1", "Authorization": f"Bearer {base64.b64decode(secret['data']['token']).decode()}"}
+    assert server.ask("POST", "/api/v1/admin/tsdb/delete_series?match[]=m", headers=headers)[0] == 204
 
 
 def mount(template, secrets, root):

@@ -112,12 +112,12 @@ tls:
   existingSecret: ""
 clusterDomain: cluster.local
 
-# Settings for a cluster that enforces auth.yml.
 auth:
-  # A Secret whose key `token` holds a token from `pharos auth token`. The nodes accept it as an operator's, and the
-  # chart's hooks send it.
+  # A Secret whose key `token` holds a token from `pharos auth token`. Admin routes need it, except through `kubectl port-forward` and
+  # `exec`. By default, the chart generates it on first installation and keeps it. Provide your own if the chart is rendered without
+  # access to Kubernetes (Argo CD, `helm template`).
   existingSecret: ""
-  # If true, a node without auth.yml refuses requests instead of serving everyone. It needs `existingSecret`.
+  # If true, a node without auth.yml refuses requests instead of serving everyone.
   required: false
 
 persistence:

@@ -61,6 +61,8 @@ pub enum Access {
 pub enum Refusal {
     #[error("this request needs a token, a password or a client certificate")]
     NoCredentials,
+    #[error("this route needs the operator token, unless the client connects to localhost without a proxy")]
+    NoOperatorToken,
     #[error("auth.yml has no identity with these credentials")]
     UnknownCredentials,
     #[error("the credentials of this identity have expired")]

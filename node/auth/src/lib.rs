@@ -48,7 +48,7 @@ pub enum Credentials<'a> {
 /// How a node treats requests.
 #[derive(Clone, Debug)]
 pub enum AuthState {
-    /// There is no policy, and every request is served.
+    /// There is no policy. Only an operator token can restrict the admin routes.
     Open,
     Policy(Arc<Policy>),
     /// The document is invalid, or it is missing although `--auth.required` is set.
@@ -159,6 +159,16 @@ impl Authenticator {
         }
     }
 
+    pub fn has_operator_token(&self) -> bool {
+        self.operator.is_some()
+    }
+
+    /// Returns the identity of `--auth.operator-token-file` if the credentials are its token.
+    pub fn operator(&self, credentials: &Credentials<'_>) -> Option<&Arc<Identity>> {
+        let (hash, operator) = self.operator.as_ref()?;
+        matches!(credentials, Credentials::Token(given) if given == hash).then_some(operator)
+    }
+
     /// Returns the identity that has these credentials. It waits only if the signing key of a JWT must be fetched.
     pub async fn identify(
         &self,
@@ -166,9 +176,7 @@ impl Authenticator {
         credentials: &Credentials<'_>,
         now_ms: TimestampMs,
     ) -> Result<Arc<Identity>, Refusal> {
-        if let (Some((hash, operator)), Credentials::Token(given)) = (&self.operator, credentials)
-            && hash == given
-        {
+        if let Some(operator) = self.operator(credentials) {
             return Ok(Arc::clone(operator));
         }
 

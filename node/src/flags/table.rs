@@ -119,7 +119,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "auth.operator-token-file",
         "FILE",
         "",
-        "File with a token that has the role operator on this node, whatever auth.yml says. It is read at startup.",
+        "File with a token that has the role operator on this node, whatever auth.yml says. While no auth.yml is enforced, admin routes need this token or a local client. It is read at startup.",
     ),
     switch("auth.required", "Refuse requests while this node has no auth.yml, instead of serving everyone."),
     switch(

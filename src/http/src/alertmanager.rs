@@ -24,7 +24,7 @@ use pharos_auth::Role::{Admin, Read, Write};
 use pharos_node::App;
 
 use crate::alerting_tenant::AlertingTenant;
-use crate::route_table::{Mount, RouteTable, by_method};
+use crate::route_table::{Mount, RouteTable, by_method, open_without_policy};
 use crate::{HttpState, metrics};
 use response::Rejection;
 
@@ -36,14 +36,17 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         Mount::Mimir => (Tenant(Read), Tenant(Write), Tenant(Admin), Tenant(Read)),
     };
 
+    // Whoever is on call sets silences through Grafana or an ingress, as with the Alertmanager.
+    let silencing = open_without_policy(by_method(read, admin));
+
     let routes = [
         ("/status", "GET", read.into(), get(status::status)),
         ("/receivers", "GET", read.into(), get(status::receivers)),
         ("/alerts", "GET,POST", by_method(read, write), get(alerts::alerts).post(alerts::post)),
         ("/alerts/groups", "GET", read.into(), get(alerts::groups)),
-        ("/silences", "GET,POST", by_method(read, admin), get(silences::silences).post(silences::post)),
-        ("/silences/import", "POST", admin.into(), post(import::silences)),
-        ("/silence/{id}", "DELETE,GET", by_method(read, admin), get(silences::silence).delete(silences::expire)),
+        ("/silences", "GET,POST", silencing, get(silences::silences).post(silences::post)),
+        ("/silences/import", "POST", open_without_policy(admin), post(import::silences)),
+        ("/silence/{id}", "DELETE,GET", silencing, get(silences::silence).delete(silences::expire)),
     ];
 
     let mut table = RouteTable::default();

@@ -50,12 +50,13 @@ use pharos_auth::Role::{Admin, Read, Write};
 use pharos_query::Warning;
 
 use super::json;
-use crate::route_table::{Mount, RouteTable, by_method};
+use crate::route_table::{Mount, RouteTable, by_method, open_without_policy};
 use crate::{HttpState, metrics, otlp, remote_read, trace, write};
 
 /// Returns the routes below `/api/v1`.
 pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
     let read_or_admin = by_method(Tenant(Read), Tenant(Admin));
+    let overview = open_without_policy(Operator);
     let (read_rules, read_notifications) = match mount {
         Mount::Root => (Anonymous(Read), Anonymous(Read)),
         Mount::Mimir => (Tenants, Tenant(Read)),
@@ -83,11 +84,11 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/metadata", Tenants, get(targets::metadata))
         .route("/targets", Tenant(Read), get(targets::targets))
         .route("/targets/metadata", Tenant(Read), get(targets::target_metadata))
-        .route("/targets/relabel_steps", Operator, get(relabel_steps::relabel_steps))
+        .route("/targets/relabel_steps", overview, get(relabel_steps::relabel_steps))
         .route("/sources", Tenant(Read), get(sources::list))
         .route("/sources/forget", Tenant(Admin), post(sources::forget))
         .route("/scrape_pools", Tenant(Read), get(targets::scrape_pools))
-        .route("/scrape_pools/config", Operator, get(relabel_steps::pool_config))
+        .route("/scrape_pools/config", overview, get(relabel_steps::pool_config))
         .route("/rules", read_rules, get(rules::rules))
         .route("/rules/backtest", Tenant(Read), post(backtest::run))
         .route("/rules/backfills", read_or_admin, get(backfills::list).post(backfills::create))
@@ -96,15 +97,15 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/alerts", read_rules, get(rules::alerts).fallback(rules::alerts_are_read_only))
         .route("/alertmanagers", Anonymous(Read), get(rules::alertmanagers))
         .route("/status/notifications", read_notifications, get(notifications::notifications))
-        .route("/status/config", Operator, get(status::config))
+        .route("/status/config", overview, get(status::config))
         .route("/status/identity", Identity, get(identity::identity))
-        .route("/status/flags", Operator, get(status::flags))
-        .route("/status/warnings", Operator, get(status::warnings))
-        .route("/status/runtimeinfo", Operator, get(status::runtime_info))
+        .route("/status/flags", overview, get(status::flags))
+        .route("/status/warnings", overview, get(status::warnings))
+        .route("/status/runtimeinfo", overview, get(status::runtime_info))
         .route("/status/buildinfo", Identity, get(status::build_info))
         .route("/status/tsdb", Tenant(Read), get(status::tsdb))
         .route("/status/tsdb/blocks", Tenant(Read), get(blocks::blocks))
-        .route("/status/shipping", Operator, get(shipping::status))
+        .route("/status/shipping", overview, get(shipping::status))
         .route("/status/drop", Operator, post(usage::preview))
         .route("/status/retention", Operator, get(retention::preview).post(retention::preview))
         .route("/status/active_queries", TenantOrOperator(Read), get(active_queries::list))
@@ -117,21 +118,21 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/status/kubernetes", TenantOrOperator(Read), get(kubernetes::status))
         .route("/status/metric_usage", Tenant(Read), get(metric_usage::list))
         .route("/status/usage", Tenant(Read), get(usage::report).post(usage::report))
-        .route("/status/self_metrics", Operator, get(self_metrics::self_metrics))
+        .route("/status/self_metrics", overview, get(self_metrics::self_metrics))
         .route("/status/walreplay", Identity, get(status::wal_replay))
         .route("/alert_history", Scoped, get(alert_history::alert_history))
         .route("/user_limits", Tenant(Read), get(user_limits::user_limits))
         .route("/user_stats", Tenant(Read), get(tenant_usage::user_stats))
-        .route("/status/tenants", Operator, get(tenant_usage::list))
+        .route("/status/tenants", overview, get(tenant_usage::list))
         .route("/status/refusals", TenantOrOperator(Read), get(refused_pushes::list))
         .route("/features", Identity, get(features::features))
         .route("/notifications", Tenant(Read), get(status::notifications))
         .route("/notifications/live", Identity, get(status::live_notifications))
-        .route("/config/documents", Operator, get(documents::list))
+        .route("/config/documents", overview, get(documents::list))
         .route("/config/documents/{name}", Operator, get(documents::get).put(documents::put))
         .route("/config/documents/{name}/diff", Operator, get(documents::difference))
         .route("/config/documents/{name}/rollback", Operator, post(documents::roll_back))
-        .route("/status/cluster", Operator, get(cluster::status))
+        .route("/status/cluster", overview, get(cluster::status))
         .route("/cluster/stop_lease", Operator, post(cluster::stop_lease))
         .route("/import", Tenant(Write), get(import::state).post(import::part))
         .route("/admin/cluster/drain", Operator, post(cluster::drain).put(cluster::drain))

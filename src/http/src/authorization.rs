@@ -1,4 +1,4 @@
-//! Enforces `auth.yml` on every request.
+//! Enforces `auth.yml` on every request. While no policy is enforced, an operator token restricts the admin routes.
 //!
 //! Invariant: handlers learn their tenants only from [`Authorized`]. Under an enforced policy, it yields only tenants in
 //! which the caller has the role that the route's row requires.
@@ -14,7 +14,7 @@ use axum::extract::{FromRequestParts, MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
-use pharos_auth::{AuthState, Identity, Refusal, Requirement, Role};
+use pharos_auth::{AuthState, Authenticator, Identity, Refusal, Requirement, Role};
 use pharos_model::TenantId;
 
 pub(crate) use self::authorized::Authorized;
@@ -24,8 +24,12 @@ use self::tenant_header::TenantHeader;
 use super::HttpState;
 use super::connections::ClientAddress;
 use super::error::ApiError;
+use super::local_client::is_local;
 use super::refusals::Refused;
-use super::route_table::Permissions;
+use super::route_table::{Permission, Permissions};
+
+/// The header that every scrape sends.
+const SCRAPE_HEADER: &str = "x-prometheus-scrape-timeout-seconds";
 
 /// Refuses a request, or attaches [`Authorized`] to it.
 pub(crate) async fn authorize(
@@ -37,7 +41,7 @@ pub(crate) async fn authorize(
     let permission = permissions.of(matched_route(&parts));
     let requirement = permission.requirement(&parts.method);
 
-    let authorized = match admit(&state, requirement, &parts).await {
+    let authorized = match admit(&state, permission, &parts).await {
         Ok(authorized) => authorized,
         Err(refusal) => {
             let mut response = crate::refusals::response(&refusal);
@@ -67,42 +71,54 @@ pub(crate) async fn authorize(
 /// Checks a request against the policy. In the mode `report`, it passes as if there were no policy.
 async fn admit(
     HttpState { app, refusals, .. }: &HttpState,
-    requirement: Requirement,
+    permission: Permission,
     request: &Parts,
 ) -> Result<Authorized, Refusal> {
+    let requirement = permission.requirement(&request.method);
     let verified = request.extensions.get::<VerifiedToken>();
     let auth = verified.map_or_else(|| app.auth.state(), |token| token.state.clone());
     let header = TenantHeader::of(&request.headers);
     let is_enforced = auth.is_enforced();
+    let refuse = |identity: &str, refusal: Refusal, is_enforced: bool| {
+        let client = request.extensions.get::<ClientAddress>().map(|it| it.0.ip().to_string()).unwrap_or_default();
+        let route = matched_route(request).unwrap_or_default();
+        let route = route.strip_prefix(&app.flags.web_route_prefix).unwrap_or(route);
+        refusals.record(&Refused { identity, route, client, refusal: &refusal, is_enforced }, app.clock.now_ms());
+        if is_enforced { Err(refusal) } else { Ok(Authorized::by_header(header.clone())) }
+    };
+
+    if !is_enforced && permission.is_admin_route(&request.method) && !may_administer(&app.auth, request) {
+        return refuse("", Refusal::NoOperatorToken, true);
+    }
     if matches!(auth, AuthState::Open) || auth.is_public(requirement) {
         return Ok(if is_enforced { Authorized::public() } else { Authorized::by_header(header) });
     }
 
-    let now_ms = app.clock.now_ms();
-    let refuse = |identity: &str, refusal: Refusal| {
-        let client = request.extensions.get::<ClientAddress>().map(|it| it.0.ip().to_string()).unwrap_or_default();
-        let route = matched_route(request).unwrap_or_default();
-        let route = route.strip_prefix(&app.flags.web_route_prefix).unwrap_or(route);
-        refusals.record(&Refused { identity, route, client, refusal: &refusal, is_enforced }, now_ms);
-        if is_enforced { Err(refusal) } else { Ok(Authorized::by_header(header.clone())) }
-    };
-
     let credentials = || credentials::credentials(&request.headers, &request.extensions);
     let identified = match verified {
         Some(token) => Ok(Arc::clone(&token.identity)),
-        None => app.auth.identify(&auth, &credentials(), now_ms).await,
+        None => app.auth.identify(&auth, &credentials(), app.clock.now_ms()).await,
     };
     let identity = match identified {
         Ok(identity) => identity,
-        Err(refusal) => return refuse("", refusal),
+        Err(refusal) => return refuse("", refusal, is_enforced),
     };
 
     let requested = header.requested().map_err(|error| Refusal::InvalidTenant(error.message));
     match requested.and_then(|requested| identity.access(requirement, requested)) {
         Ok(access) if is_enforced => Ok(Authorized::by_grant(identity, access)),
         Ok(_) => Ok(Authorized::by_header(header)),
-        Err(refusal) => refuse(&identity.name, refusal),
+        Err(refusal) => refuse(&identity.name, refusal, is_enforced),
     }
+}
+
+/// Returns whether a request may use the admin routes of a node that enforces no policy.
+fn may_administer(auth: &Authenticator, request: &Parts) -> bool {
+    // Any target can redirect the node's own scrape to localhost.
+    let is_scrape = request.headers.contains_key(SCRAPE_HEADER);
+    !auth.has_operator_token()
+        || (is_local(request) && !is_scrape)
+        || credentials::token(&request.headers).is_some_and(|token| auth.operator(&token).is_some())
 }
 
 fn matched_route(request: &Parts) -> Option<&str> {

@@ -1,4 +1,4 @@
-//! Counts and logs the requests that `auth.yml` does not allow, and builds the responses to them.
+//! Counts and logs the requests that are not authorized, and builds the responses to them.
 
 use std::collections::HashSet;
 
@@ -45,7 +45,7 @@ struct Logged {
 
 impl Refusals {
     pub(crate) fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let help = "Requests that auth.yml does not allow. In the mode report, they are served anyway.";
+        let help = "Requests that auth.yml does not allow, or that lack the operator token. In the mode report, they are served anyway.";
         let total = IntCounterVec::new(Opts::new("pharos_auth_refused_total", help), &["mode", "reason"])?;
         for labels in ["enforce", "report"].into_iter().flat_map(|mode| REASONS.map(|reason| [mode, reason])) {
             total.with_label_values(&labels).reset();
@@ -64,7 +64,7 @@ impl Refusals {
             *logged = Logged { interval, kinds: HashSet::new() };
         }
         if logged.kinds.len() < LOGGED_MAX && logged.kinds.insert([*identity, *route, reason].map(str::to_owned)) {
-            warn!(mode, identity, client, route, reason = %refusal, "auth.yml does not allow a request");
+            warn!(mode, identity, client, route, reason = %refusal, "a request is not allowed");
         }
     }
 }
@@ -72,7 +72,11 @@ impl Refusals {
 fn reason(refusal: &Refusal) -> &'static str {
     let [credentials, role, tenant, no_policy, no_signing_key] = REASONS;
     match refusal {
-        Refusal::NoCredentials | Refusal::UnknownCredentials | Refusal::Expired | Refusal::InvalidJwt(_) => credentials,
+        Refusal::NoCredentials
+        | Refusal::UnknownCredentials
+        | Refusal::Expired
+        | Refusal::InvalidJwt(_)
+        | Refusal::NoOperatorToken => credentials,
         Refusal::NoGrant { .. }
         | Refusal::NoRole(_)
         | Refusal::UnusedClaims { .. }
@@ -87,7 +91,11 @@ fn reason(refusal: &Refusal) -> &'static str {
 pub(crate) fn response(refusal: &Refusal) -> Response {
     let text = refusal.to_string();
     match refusal {
-        Refusal::NoCredentials | Refusal::UnknownCredentials | Refusal::Expired | Refusal::InvalidJwt(_) => {
+        Refusal::NoCredentials
+        | Refusal::UnknownCredentials
+        | Refusal::Expired
+        | Refusal::InvalidJwt(_)
+        | Refusal::NoOperatorToken => {
             let challenge = [(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Pharos\""))];
             (challenge, ApiError::new(ErrorType::Unauthorized, text)).into_response()
         }

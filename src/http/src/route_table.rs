@@ -1,13 +1,14 @@
 //! Declares routes, so that the path, the required role and the handlers of each are in one row.
 //!
-//! Invariant: a route that reaches the router without a row requires the role `operator`.
+//! Invariants: a route that reaches the router without a row requires the role `operator`. A route that requires the role
+//! `operator` or `admin` is an admin route, unless its row says otherwise.
 
 use std::collections::HashMap;
 
 use axum::Router;
 use axum::routing::MethodRouter;
 use http::Method;
-use pharos_auth::Requirement;
+use pharos_auth::{Requirement, Role};
 
 use crate::HttpState;
 
@@ -28,6 +29,7 @@ pub(crate) struct Permission {
     reads: Requirement,
     changes: Requirement,
     pub serves_deleted_tenants: bool,
+    is_open_without_policy: bool,
 }
 
 /// Where the routes of rules and alerts are mounted, which decides whose they are.
@@ -91,6 +93,18 @@ impl Permission {
     pub(crate) fn requirement(&self, method: &Method) -> Requirement {
         if matches!(*method, Method::GET | Method::HEAD) { self.reads } else { self.changes }
     }
+
+    /// Returns whether a node with an operator token restricts the route even while it enforces no policy.
+    pub(crate) fn is_admin_route(&self, method: &Method) -> bool {
+        use Requirement::{Anonymous, Identity, Metrics, Nothing, Operator, Scoped, Tenant, TenantOrOperator, Tenants};
+
+        match self.requirement(method) {
+            _ if self.is_open_without_policy => false,
+            Operator => true,
+            Tenant(role) | Anonymous(role) | TenantOrOperator(role) => matches!(role, Role::Admin | Role::Operator),
+            Nothing | Identity | Tenants | Scoped | Metrics => false,
+        }
+    }
 }
 
 impl From<Requirement> for Permission {
@@ -101,7 +115,12 @@ impl From<Requirement> for Permission {
 
 /// Requires `reads` for GET and HEAD, and `changes` for all other methods.
 pub(crate) fn by_method(reads: Requirement, changes: Requirement) -> Permission {
-    Permission { reads, changes, serves_deleted_tenants: false }
+    Permission { reads, changes, serves_deleted_tenants: false, is_open_without_policy: false }
+}
+
+/// Exempts a route from the admin routes. It must reveal no secret, and change neither samples nor settings.
+pub(crate) fn open_without_policy(permission: impl Into<Permission>) -> Permission {
+    Permission { is_open_without_policy: true, ..permission.into() }
 }
 
 /// Keeps a route open to a tenant that is being deleted.
@@ -132,6 +151,8 @@ mod tests {
             (Method::GET, None, Identity),
         ] {
             assert_eq!(permissions.of(route).requirement(&method), expected, "{method} {route:?}");
+            let is_admin_route = matches!(expected, Operator | Tenant(Admin));
+            assert_eq!(permissions.of(route).is_admin_route(&method), is_admin_route, "{method} {route:?}");
         }
     }
 

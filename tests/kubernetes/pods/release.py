@@ -1,5 +1,6 @@
 """Operates a Helm release named `pharos`, as the manual says."""
 
+import base64
 import json
 import subprocess
 from pathlib import Path
@@ -57,6 +58,10 @@ class Release:
         files = {"tls.crt": certificate, "tls.key": key, "ca.crt": self.api.authority.certificate}
         self.create_secret("web", {name: file.read_text() for name, file in files.items()})
         return "web"
+
+    def generated_token(self) -> str:
+        secret = self.api.get(f"/api/v1/namespaces/{self.namespace}/secrets/pharos-operator-token")
+        return base64.b64decode(secret["data"]["token"]).decode()
 
     def service_address(self) -> str:
         return str(self.api.get(f"/api/v1/namespaces/{self.namespace}/services/pharos")["spec"]["clusterIP"])

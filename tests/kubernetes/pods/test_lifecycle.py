@@ -47,6 +47,13 @@ def test_an_upgrade_keeps_the_rules_and_leaves_no_sidecars(step, release, client
     assert [len(pod["spec"]["containers"]) for pod in release.pods().values()] == [1, 1, 1]
 
 
+def test_admin_routes_need_the_generated_token_except_in_a_pod(release, client):
+    path = "/api/v1/status/retention"
+    assert client.ask("GET", path)[0] == 401
+    assert client.ask("GET", path, headers={"Authorization": f"Bearer {release.generated_token()}"})[0] == 200
+    release.kubectl("exec", "pharos-0", "--", "/bin/pharos", "store", "retention")
+
+
 def test_a_drain_during_a_rolling_restart_keeps_the_quorum(step, release):
     """The restart begins with pharos-2, and the disruption budget does not hold it back. The volume of pharos-0 cannot move."""
     before, machine = release.pod_uids(), release.pods()["pharos-0"]["spec"]["nodeName"]
@@ -73,13 +80,14 @@ def test_the_deletion_of_all_pods_loses_nothing(step, release, grace_seconds):
 def test_tls_a_prefix_and_auth_yml_can_be_turned_on(step, release, client):
     secure = Protocol("/pharos", release.api.authority.certificate, "pharos.monitoring.svc")
     web = {"externalUrl": "https://example.org/pharos", "tls": {"existingSecret": release.create_certificate(secure.server_name)}}
-    release.create_secret("pharos-operator", {"token": new_token()})
+    operator_token = new_token()
+    release.create_secret("pharos-operator", {"token": operator_token})
     with step():
         client.protocols = [Protocol(), secure]
         release.upgrade(web=web, auth={"existingSecret": "pharos-operator"})
         client.protocols = [secure]
         client.token = new_token()
-        client.enforce_auth(client.token)
+        client.enforce_auth(operator_token)
         scraped = f'up{{job="pharos"}} == 1 and timestamp(up) > {time.time()}'
         wait_until("the nodes scrape each other", lambda: len(client.query(scraped)) == 3)
     assert client.ask("GET", "/api/v1/labels", headers={"Authorization": f"Bearer {new_token()}"})[0] == 401

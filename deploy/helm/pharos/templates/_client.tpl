@@ -40,7 +40,7 @@ pre-upgrade hook runs before Helm would create a ConfigMap.
 */}}
 {{- define "pharos.clientConfig" -}}
 {{- $parts := list }}
-{{- if (.Values.auth).existingSecret }}
+{{- if include "pharos.tokenSecret" . }}
 {{- $parts = append $parts "authorization: {credentials_file: token}" }}
 {{- end }}
 {{- if ((.Values.web).tls).existingSecret }}
@@ -54,7 +54,7 @@ pre-upgrade hook runs before Helm would create a ConfigMap.
   projected:
     defaultMode: 0440
     sources:
-      {{- with (.Values.auth).existingSecret }}
+      {{- with include "pharos.tokenSecret" . }}
       - secret:
           name: {{ . | quote }}
           items: [{key: token, path: token}]

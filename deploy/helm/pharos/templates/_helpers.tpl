@@ -67,6 +67,11 @@ helm.sh/chart: {{ include "pharos.labelValue" (printf "%s-%s" .Chart.Name .Chart
 {{ .Values.tls.existingSecret | default (printf "%s-tls" (include "pharos.name" .)) }}
 {{- end }}
 
+{{/* The Secret with the operator token, or nothing if the context has the key `withoutToken`. */}}
+{{- define "pharos.tokenSecret" -}}
+{{- if not .withoutToken }}{{ (.Values.auth).existingSecret | default (printf "%s-operator-token" (include "pharos.name" .)) }}{{ end -}}
+{{- end }}
+
 {{/* prometheus.yml, extended with the way to the nodes' own metrics. */}}
 {{- define "pharos.config" -}}
 {{- $config := deepCopy .Values.config }}

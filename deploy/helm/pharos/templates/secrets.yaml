@@ -42,3 +42,18 @@ metadata:
     helm.sh/resource-policy: keep
 data: {{- toYaml $data | nindent 2 }}
 {{- end }}
+{{- if not (.Values.auth).existingSecret }}
+{{- /* Generated only once, because nodes read it only at startup. It has the form of a token from `pharos auth token`. */}}
+{{- $kept := lookup "v1" "Secret" .Release.Namespace (include "pharos.tokenSecret" .) }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "pharos.tokenSecret" . }}
+  labels: {{- include "pharos.labels" . | nindent 4 }}
+  annotations:
+    # Clients keep their copies of the token across a reinstallation.
+    helm.sh/resource-policy: keep
+data:
+  token: {{ ($kept.data).token | default (printf "pharos_%s" (randAlphaNum 43) | b64enc) }}
+{{- end }}

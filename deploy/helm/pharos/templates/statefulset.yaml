@@ -2,7 +2,6 @@
 {{- $domain := include "pharos.domain" . }}
 {{- $notifies := or .Values.alertmanager .Values.alertmanagerExistingSecret }}
 {{- $cacheGiB := dig "cacheGiB" 8 (.Values.queryNodes | default dict) | int }}
-{{- $client := include "pharos.clientConfig" . }}
 {{- $webSecret := ((.Values.web).tls).existingSecret }}
 {{- $probe := printf "port: http, scheme: %s, path: %s/-" (include "pharos.scheme" . | upper) (include "pharos.prefix" .) }}
 {{- /* Query nodes are a StatefulSet too, because their certificate covers only the DNS names of the headless Service. */}}
@@ -39,16 +38,11 @@ spec:
       {{- /* A version that differs only in its commit must not restart the pods. */}}
       {{- $_ := set $labels "helm.sh/chart" (printf "%s-%s" .Chart.Name .Chart.Version | splitList "+" | first | include "pharos.labelValue") }}
       labels: {{- toYaml $labels | nindent 8 }}
-      {{- $annotations := .Values.podAnnotations | default dict }}
-      {{- if $client }}
-      {{- $annotations = merge (dict "pharos/client-config" $client) $annotations }}
-      {{- end }}
+      {{- $annotations := merge (dict "pharos/client-config" (include "pharos.clientConfig" .)) (.Values.podAnnotations | default dict) }}
       {{- if $webSecret }}
       {{- $annotations = merge (dict "pharos/web-config" "tls_server_config: {cert_file: tls.crt, key_file: tls.key}") $annotations }}
       {{- end }}
-      {{- with $annotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      annotations: {{- toYaml $annotations | nindent 8 }}
     spec:
       serviceAccountName: {{ include "pharos.serviceAccount" . | quote }}
       {{- with .Values.imagePullSecrets }}
@@ -106,7 +100,7 @@ spec:
             - --web.config.file=/etc/pharos-web/web.yml
             {{- end }}
             - --web.shutdown-delay=10s
-            # For `pharos cluster drain` and `remove`.
+            # For `pharos cluster drain` and `remove`. The operator token restricts it.
             - --web.enable-admin-api
             - --cluster.name={{ .Values.clusterName | default .Release.Name }}
             - --cluster.partitions={{ .Values.partitions }}
@@ -126,11 +120,8 @@ spec:
             - --cluster.tls-key-file=/etc/pharos-tls/tls.key
             - --cluster.tls-ca-file=/etc/pharos-tls/ca.crt
             - --cluster.gossip-secret-file=/etc/pharos-tls/gossip-secret
-            {{- if ($.Values.auth).existingSecret }}
             - --auth.operator-token-file=/etc/pharos-auth/token
-            {{- end }}
             {{- if (.Values.auth).required }}
-            {{- $_ := required "auth.required needs auth.existingSecret, or nobody could push auth.yml" .Values.auth.existingSecret }}
             - --auth.required
             {{- end }}
             {{- if (.Values.monitors).enabled }}
@@ -211,9 +202,7 @@ spec:
             {{- if $webSecret }}
             - {name: web, mountPath: /etc/pharos-web, readOnly: true}
             {{- end }}
-            {{- if $client }}
             {{- include "pharos.clientMount" $ | nindent 12 }}
-            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -242,9 +231,7 @@ spec:
               - downwardAPI:
                   items: [{path: web.yml, fieldRef: {fieldPath: "metadata.annotations['pharos/web-config']"}}]
         {{- end }}
-        {{- if $client }}
         {{- include "pharos.clientVolume" $ | nindent 8 }}
-        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

@@ -20,7 +20,7 @@ pub(crate) struct VerifiedUser(pub String);
 /// A request extension for a token that was accepted in place of a password.
 #[derive(Clone, Debug)]
 pub(crate) struct VerifiedToken {
-    /// The enforced state that accepted the token. It also authorizes the request, because a newer one might be open.
+    /// The state that accepted the token. It also authorizes the request, because a newer one might be open.
     pub state: AuthState,
     pub identity: Arc<Identity>,
 }

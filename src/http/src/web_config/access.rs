@@ -138,7 +138,8 @@ impl Access {
         registry.register(Box::new(self.refused.clone()))
     }
 
-    /// Lets the tokens of an enforced `auth.yml` stand in for a password, and lets browsers load its login form.
+    /// Lets the operator token and the tokens of an enforced `auth.yml` stand in for a password, and lets browsers load
+    /// the login form.
     pub fn accept_tokens(&self, auth: Arc<Authenticator>, route_prefix: &str) {
         self.auth.get_or_init(|| (auth, route_prefix.to_owned()));
     }
@@ -260,8 +261,8 @@ impl Access {
     async fn verify_token(&self, token: &Credentials<'_>) -> Result<Option<VerifiedToken>, Refusal> {
         let (auth, _) = self.auth.get().ok_or(Refusal::NoPolicy)?;
         let state = auth.state();
-        // Without enforcement, nothing would confine the token to its grants.
-        if !state.is_enforced() {
+        // Without enforcement, nothing would confine the token of an identity to its grants.
+        if !state.is_enforced() && auth.operator(token).is_none() {
             return Ok(None);
         }
         match auth.identify(&state, token, self.clock.now_ms()).await {

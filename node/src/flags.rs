@@ -85,7 +85,8 @@ pub struct ServerFlags {
     pub web_pushgateway: bool,
     pub web_mimir_api: bool,
     pub web_page_title: String,
-    pub web_cors_origin: regex::Regex,
+    /// `None` if no other origin may read responses.
+    pub web_cors_origin: Option<regex::Regex>,
     pub node: NodeConfig,
     pub remote_read: ReadLimits,
     pub query_lookback: Duration,

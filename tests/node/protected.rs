@@ -21,7 +21,8 @@ fn a_password_protects_everything_but_the_health_checks_that_are_opened() {
     let web = folder.path().join("web.yml");
     std::fs::write(&web, format!("{}http_server_config: {{headers: {{X-Frame-Options: deny}}}}\n", users())).unwrap();
     let config_file = format!("--web.config.file={}", web.display());
-    let node = Node::start_in(folder.path(), NO_SCRAPES, &[&config_file, "--web.open-health-checks"]);
+    let node =
+        Node::start_in(folder.path(), NO_SCRAPES, &[&config_file, "--web.open-health-checks", "--web.cors.origin=.*"]);
     assert_eq!((node.get("/-/healthy").0, node.get("/-/ready").0), (200, 200));
     for path in
         ["/", "/metrics", "/api/v1/query?query=1", "/federate", "/version", "/assets/main.js", "/no/such", "/-/ready/"]

@@ -104,6 +104,30 @@ def test_a_page_of_another_origin_cannot_change_state(group, pharos, tmp_path, c
     assert statuses(url(server)) == {"delete": 204, "push": 200, "silence": 200, "quit": 200}
 
 
+@pytest.mark.parametrize("command", ["server", "alertmanager"])
+def test_only_pages_of_an_allowed_origin_get_cors_headers(group, pharos, command):
+    """The release let any page read, and `pharos alertmanager` exited on the flag."""
+
+    def start(*flags):
+        config = ALERTMANAGER_CONFIG if command == "alertmanager" else ""
+        partitions = [ONE_PARTITION] if command == "server" else []
+        common = ["--config.file={folder}/config", "--storage.path={folder}/data", "--web.listen-address=127.0.0.1:{port}"]
+        return group.start([pharos, command, *common, *partitions, *flags], config).ready()
+
+    def cors(server, method, path, origin):
+        status, headers, _ = server.exchange(method, path, b"", {"Origin": origin, "Access-Control-Request-Method": "DELETE"})
+        assert status != 0
+        return {name.lower().removeprefix("access-control-"): value for name, value in headers.items() if "access-control" in name.lower()}
+
+    requests = [(method, path) for method in ["GET", "OPTIONS"] for path in ["/api/v1/query?query=1", "/api/v2/silences"]]
+    default = start()
+    assert [cors(default, *request, "https://ops.example") for request in requests] == [{}] * 4
+    allowing = start(r"--web.cors.origin=https://ops\.example")
+    assert [cors(allowing, *request, "https://other.example") for request in requests] == [{}] * 4
+    assert [cors(allowing, *request, "https://ops.example")["allow-origin"] for request in requests] == ["https://ops.example"] * 4
+    assert "DELETE" in cors(allowing, "OPTIONS", "/api/v2/silence/x", "https://ops.example")["allow-methods"]
+
+
 @pytest.mark.parametrize(
     "config",
     [

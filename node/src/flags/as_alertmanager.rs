@@ -16,7 +16,7 @@ use super::alertmanager::{
     SILENCES_LOGGED, SILENCES_MAX,
 };
 use super::peers::{self, OwnAddress};
-use super::table::{Effect, FLAGS, Flag, GO_ONLY, Kind, ignored, ignored_switch, switch, text};
+use super::table::{CORS_ORIGIN, Effect, FLAGS, Flag, GO_ONLY, Kind, ignored, ignored_switch, switch, text};
 use super::{FlagError, ServerFlags, args_of, text_in_force, warning};
 
 /// The path of an empty Prometheus configuration.
@@ -67,6 +67,7 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
         "URL under which the Alertmanager is externally reachable. Links in notifications start with it.",
     ),
     text("web.route-prefix", "PATH", "", "Prefix of all internal routes. Defaults to the path of --web.external-url."),
+    CORS_ORIGIN,
     text(
         LISTEN,
         "HOST:PORT",
@@ -239,6 +240,7 @@ mod tests {
         silences.max-silences=0 silences.max-silence-size-bytes=0 log.silences alerts.gc-interval=30m alerts.per-alertname-limit=0 \
         dispatch.maintenance-interval=30s dispatch.start-delay=0s web.systemd-socket web.listen-address=:9093 web.config.file=x \
         web.external-url=http://x/am web.route-prefix=/ web.get-concurrency=0 web.timeout=0 auto-gomemlimit.ratio=0.9 \
+        web.cors.origin=x \
         cluster.listen-address=0.0.0.0:9094 cluster.advertise-address=a:1 cluster.peer-name=x cluster.peer=b:1 \
         cluster.peer-timeout=15s cluster.peers-resolve-timeout=15s cluster.gossip-interval=200ms cluster.pushpull-interval=1m0s \
         cluster.tcp-timeout=10s cluster.probe-timeout=500ms cluster.probe-interval=1s cluster.settle-timeout=1m0s \

@@ -111,7 +111,9 @@ impl FlagReader<'_> {
         self.0[flag].parse().map_err(|error: UnknownResolution| self.error(flag, error.to_string()))
     }
 
-    pub(super) fn origin(&self, flag: &'static str) -> Result<regex::Regex, FlagError> {
-        regex::Regex::new(&format!("^(?:{})$", self.0[flag])).map_err(|error| self.error(flag, error.to_string()))
+    pub(super) fn origin(&self, flag: &'static str) -> Result<Option<regex::Regex>, FlagError> {
+        let pattern = Some(&self.0[flag]).filter(|pattern| !pattern.is_empty());
+        let anchored = pattern.map(|pattern| regex::Regex::new(&format!("^(?:{pattern})$")));
+        anchored.transpose().map_err(|error| self.error(flag, error.to_string()))
     }
 }

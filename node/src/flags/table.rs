@@ -83,6 +83,14 @@ pub(super) const NO_SEARCH: &str = "the search API is not served";
 const NO_UI_SETTING: &str = "console templates are not served";
 pub(super) const OWN_STORAGE: &str = "the storage engine has no such setting";
 
+pub(super) const CORS_ORIGIN: Flag = text(
+    "web.cors.origin",
+    "REGEX",
+    "",
+    "Regular expression for the origins whose pages may call the API. It is fully anchored. They may change state only if it \
+     names them, so .* allows only reading. Default: none.",
+);
+
 /// Every flag of `pharos server`, in the order of the help.
 pub(super) const FLAGS: &[Flag] = &[
     text("config.file", "FILE", "prometheus.yml", "Prometheus configuration file."),
@@ -244,13 +252,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "Serve Mimir's API at /mimir, with which tenants manage their own rules and Alertmanagers.",
     ),
     text("web.page-title", "TITLE", "Pharos", "Page title of the web UI."),
-    text(
-        "web.cors.origin",
-        "REGEX",
-        ".*",
-        "Regular expression for the allowed CORS origins. It is fully anchored. Other origins may change state only if it names \
-         them, so .* allows only reading.",
-    ),
+    CORS_ORIGIN,
     Flag {
         alias: Some("storage.tsdb.path"),
         ..text(

@@ -21,7 +21,7 @@ const READING_ROUTES: [&str; 11] = [
 /// The flags that decide which origins may change state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Policy<'a> {
-    pub(super) cors_origin: &'a regex::Regex,
+    pub(super) cors_origin: Option<&'a regex::Regex>,
     pub(super) external_url: &'a str,
     pub(super) route_prefix: &'a str,
 }
@@ -54,7 +54,8 @@ impl Policy<'_> {
     /// Returns whether `--web.cors.origin` names the origin. A pattern that matches any host names none.
     fn is_named(&self, origin: &str) -> bool {
         let scheme = origin.split_once("://").map_or("https", |(scheme, _)| scheme);
-        self.cors_origin.is_match(origin) && !self.cors_origin.is_match(&format!("{scheme}://any-other-host.invalid"))
+        let any_other = format!("{scheme}://any-other-host.invalid");
+        self.cors_origin.is_some_and(|pattern| pattern.is_match(origin) && !pattern.is_match(&any_other))
     }
 
     fn is_external(&self, origin: &str) -> bool {
@@ -97,7 +98,8 @@ mod tests {
     use super::*;
 
     fn allows(pattern: &str, method: &str, path: &str, headers: &[(&str, &str)]) -> bool {
-        let cors_origin = &regex::Regex::new(&format!("^(?:{pattern})$")).unwrap();
+        let pattern = regex::Regex::new(&format!("^(?:{pattern})$")).unwrap();
+        let cors_origin = Some(&pattern);
         let request = Request::builder().method(method).uri(path).header("host", "node:9090");
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         let policy = Policy { cors_origin, external_url: "https://metrics.example:443/p", route_prefix: "/p" };

@@ -87,11 +87,11 @@ async fn not_found(State(app): State<Arc<App>>, request: Parts) -> Response {
     corrected.unwrap_or_else(|| (StatusCode::NOT_FOUND, "404 page not found\n").into_response())
 }
 
-/// Adds the CORS headers that Prometheus sends for allowed origins. Also responds to preflight requests for any path,
+/// Adds CORS headers for the origins that `--web.cors.origin` allows. Also responds to preflight requests for any path,
 /// and refuses changes from foreign origins.
 async fn cors(State(HttpState { app, metrics, .. }): State<HttpState>, request: Request, next: Next) -> Response {
     let policy = cross_origin::Policy {
-        cors_origin: &app.flags.web_cors_origin,
+        cors_origin: app.flags.web_cors_origin.as_ref(),
         external_url: &app.flags.web_external_url,
         route_prefix: &app.flags.web_route_prefix,
     };
@@ -108,24 +108,25 @@ async fn cors(State(HttpState { app, metrics, .. }): State<HttpState>, request: 
         (StatusCode::FORBIDDEN, text).into_response()
     };
 
-    if let Some(origin) = origin {
-        allow_origin(&app.flags.web_cors_origin, &origin, response.headers_mut());
+    if let (Some(allowed), Some(origin)) = (policy.cors_origin, origin) {
+        allow_origin(allowed, &origin, response.headers_mut());
     }
     response
 }
 
 fn allow_origin(allowed: &regex::Regex, origin: &HeaderValue, headers: &mut HeaderMap) {
     let fixed = HeaderValue::from_static;
-    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, fixed("Accept, Authorization, Content-Type, Origin"));
-    headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, fixed("GET, POST, OPTIONS"));
-    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, fixed("Date"));
     // An intermediate cache must not serve one origin's response to another origin.
     headers.append(header::VARY, fixed("Origin"));
-    if allowed.as_str() == "^(?:.*)$" {
-        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, fixed("*"));
-    } else if origin.to_str().is_ok_and(|origin| allowed.is_match(origin)) {
-        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+    if !origin.to_str().is_ok_and(|origin| allowed.is_match(origin)) {
+        return;
     }
+
+    let shown = if allowed.as_str() == "^(?:.*)$" { fixed("*") } else { origin.clone() };
+    headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, shown);
+    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, fixed("Accept, Authorization, Content-Type, Origin"));
+    headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, fixed("GET, POST, DELETE, OPTIONS"));
+    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, fixed("Date"));
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from servers import WRITE_HEADERS, Server, Servers, eventually, free_port
 
-HEAD = "POST /api/v1/write HTTP/1.1\r\nHost: h\r\n" + "".join(f"{name}: {value}\r\n" for name, value in WRITE_HEADERS.items())
+HEAD = "POST /api/v1/write HTTP/1.1\r\nHost: localhost\r\n" + "".join(f"{name}: {value}\r\n" for name, value in WRITE_HEADERS.items())
 
 
 class Agent:

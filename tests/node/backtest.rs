@@ -248,8 +248,9 @@ fn a_tenant_gets_its_own_samples_routing_and_limits() {
 #[test]
 fn backtests_are_limited_and_end_when_their_clients_disconnect() {
     let node = Node::start(NO_SCRAPES, &[]);
-    let request =
-        format!("POST {PATH}?expr=vector(1)&interval=1s&since=5y HTTP/1.1\r\nhost: a\r\ncontent-length: 0\r\n\r\n");
+    let request = format!(
+        "POST {PATH}?expr=vector(1)&interval=1s&since=5y HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n"
+    );
     let mut clients = [(); 2].map(|()| TcpStream::connect(&node.address).unwrap());
     clients.iter_mut().for_each(|client| client.write_all(request.as_bytes()).unwrap());
     eventually("both run", || metric(&node, "pharos_backtests_running") == 2.0);

@@ -114,7 +114,9 @@ fn invalid_headers_are_rejected_without_reading_the_body() {
     let node = node();
     // The request declares a body that it never sends, so a response proves that the node did not wait for the body.
     let head = |media: &str, bytes: usize| {
-        format!("POST /api/v1/write HTTP/1.1\r\nhost: x\r\ncontent-type: {media}\r\ncontent-length: {bytes}\r\n\r\n")
+        format!(
+            "POST /api/v1/write HTTP/1.1\r\nhost: localhost\r\ncontent-type: {media}\r\ncontent-length: {bytes}\r\n\r\n"
+        )
     };
     for (head, status) in [(head("application/json", 100), "415"), (head("application/x-protobuf", 33 << 20), "413")] {
         let mut stream = std::net::TcpStream::connect(&node.address).unwrap();
@@ -133,8 +135,9 @@ fn a_body_that_does_not_come_is_given_up() {
     for (path, media) in [("write", "application/x-protobuf"), ("query", "application/x-www-form-urlencoded")] {
         let mut stream = std::net::TcpStream::connect(&node.address).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let head =
-            format!("POST /api/v1/{path} HTTP/1.1\r\nhost: x\r\ncontent-type: {media}\r\ncontent-length: 5\r\n\r\nab");
+        let head = format!(
+            "POST /api/v1/{path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: {media}\r\ncontent-length: 5\r\n\r\nab"
+        );
         stream.write_all(head.as_bytes()).unwrap();
         let mut response = [0; 12];
         stream.read_exact(&mut response).unwrap();

@@ -87,7 +87,7 @@ fn a_query_stops_when_its_client_leaves_and_a_full_queue_refuses_more() {
         .append_pair("step", "1")
         .finish();
     let head = format!(
-        "POST /api/v1/query_range HTTP/1.1\r\nhost: x\r\ncontent-type: application/x-www-form-urlencoded\r\ncontent-length: {}\r\n\r\n",
+        "POST /api/v1/query_range HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-www-form-urlencoded\r\ncontent-length: {}\r\n\r\n",
         form.len()
     );
     let clients = [1, 2].map(|count| {

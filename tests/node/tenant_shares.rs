@@ -28,7 +28,7 @@ fn samples_of_a_failed_request_count_against_the_rate_but_cause_no_429() {
 #[test]
 fn stalled_uploads_of_one_tenant_block_neither_its_other_writes_nor_those_of_another() {
     let node = Node::start(NO_SCRAPES, &[]);
-    let head = "POST /api/v1/write HTTP/1.1\r\nhost: node\r\nx-scope-orgid: noisy\r\ncontent-length: 1\r\n\r\n";
+    let head = "POST /api/v1/write HTTP/1.1\r\nhost: localhost\r\nx-scope-orgid: noisy\r\ncontent-length: 1\r\n\r\n";
     let stalled = [(); 256].map(|()| {
         let mut stream = TcpStream::connect(&node.address).unwrap();
         stream.write_all(head.as_bytes()).unwrap();

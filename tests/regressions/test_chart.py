@@ -171,7 +171,8 @@ def start_as_in_a_pod(objects, group, pharos, root, *more):
 
 def test_other_pods_reach_no_admin_route(render, group, pharos, tmp_path):
     """The release let them read a receiver's secret, delete all series and replace prometheus.yml."""
-    features = [LIFECYCLE, "--web.enable-mimir-api", "--web.enable-pushgateway"]
+    # With the external URL, a node on loopback serves that name, as a pod serves any.
+    features = [LIFECYCLE, "--web.enable-mimir-api", "--web.enable-pushgateway", "--web.external-url=http://pharos.example"]
     server = start_as_in_a_pod(render(), group, pharos, tmp_path / "node", *features)[0].ready()
     write(server, series("m", [now()]))
     document = "/api/v1/config/documents/alertmanager.yml"
@@ -187,8 +188,8 @@ def test_other_pods_reach_no_admin_route(render, group, pharos, tmp_path):
     # A mode that only reports must not open what was closed.
     assert server.ask("PUT", "/api/v1/config/documents/auth.yml?expected=0", b"mode: report")[0] == 200
     other_token = {"Authorization": f"Bearer {run(pharos, 'auth', 'token').stdout.strip()}"}
-    for headers in [forwarded, forwarded | other_token, {"Host": "rebound.example"}, {"X-Prometheus-Scrape-Timeout-Seconds": "10"}]:
-        assert server.ask("GET", document, headers=headers)[0] in (401, 403), headers
+    for headers in [forwarded, forwarded | other_token, {"Host": "pharos.example"}, {"X-Prometheus-Scrape-Timeout-Seconds": "10"}]:
+        assert server.ask("GET", document, headers=headers)[0] == 401, headers
     assert b"hunter2" in server.ask("GET", document, headers=other_token)[1]
 
 

@@ -16,7 +16,7 @@ from samples import ONE_PARTITION, compressed, metric, now, series, total
 from servers import COMMON_FLAGS, WRITE_HEADERS, Server, Servers, eventually
 
 EVICTED = 'pharos_http_connections_evicted_total{{state="{}"}}'
-STALLED_UPLOAD = b"POST /api/v1/query HTTP/1.1\r\nHost: h\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 9\r\n\r\nq"
+STALLED_UPLOAD = b"POST /api/v1/query HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 9\r\n\r\nq"
 # The frames of HTTP/2, and their flags.
 DATA, HEADERS, SETTINGS, PING, GOAWAY = 0, 1, 4, 6, 7
 ACK, END_STREAM, END_HEADERS = 1, 1, 4
@@ -90,7 +90,7 @@ def test_senders_beyond_the_open_files_are_served_and_leave_descriptors_for_stor
 def test_a_push_waits_for_its_turn_and_stalled_uploads_give_up_theirs(group, pharos, kept, path):
     """The release responded with 503 at once, and for as long as the uploads stalled."""
     server = group.pharos(pharos, ONE_PARTITION, "--web.enable-otlp-receiver").ready()
-    stall(kept, server, 256, f"POST {path} HTTP/1.1\r\nHost: h\r\nContent-Type: application/x-protobuf\r\nContent-Length: 9\r\n\r\n".encode())
+    stall(kept, server, 256, f"POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-protobuf\r\nContent-Length: 9\r\n\r\n".encode())
     eventually("all are in flight", lambda: metric(server, "pharos_remote_write_in_flight_requests") == 256, 30)
 
     assert send(sender(kept, server), 0, now()) == 204

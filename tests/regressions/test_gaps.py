@@ -95,7 +95,7 @@ def stall_uploads(node, connections):
     for _ in range(80):
         upload = connections.enter_context(socket.create_connection(("127.0.0.1", node.port)))
         with suppress(ConnectionError):
-            upload.sendall(b"POST /api/v1/write HTTP/1.1\r\nHost: pharos\r\nContent-Length: 262145\r\n\r\n" + bytes(262144))
+            upload.sendall(b"POST /api/v1/write HTTP/1.1\r\nHost: localhost\r\nContent-Length: 262145\r\n\r\n" + bytes(262144))
 
 
 @pytest.mark.parametrize("role", ["storage", "query"])

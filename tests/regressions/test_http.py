@@ -6,6 +6,7 @@ import stat
 from urllib.parse import urlencode
 
 import pytest
+from routes import routes, send
 from samples import ADMIN, LIFECYCLE, ONE_PARTITION, compressed, now, push_document, query, series, total, url, write
 from servers import WRITE_HEADERS, eventually
 
@@ -126,6 +127,20 @@ def test_only_pages_of_an_allowed_origin_get_cors_headers(group, pharos, command
     assert [cors(allowing, *request, "https://other.example") for request in requests] == [{}] * 4
     assert [cors(allowing, *request, "https://ops.example")["allow-origin"] for request in requests] == ["https://ops.example"] * 4
     assert "DELETE" in cors(allowing, "OPTIONS", "/api/v2/silence/x", "https://ops.example")["allow-methods"]
+
+
+def test_a_node_on_loopback_serves_only_its_own_names(group, pharos):
+    """With the release, a page whose name resolved to 127.0.0.1 could read and change everything."""
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, "--web.external-url=https://metrics.example").ready()
+    write(server, series("m", [now()]))
+    rebound = {"Host": f"rebound.example:{server.port}", "Origin": f"http://rebound.example:{server.port}"}
+    status, body = server.ask("POST", DELETE, b"match[]=m", FORM | rebound)
+    assert status == 403 and b"--web.external-url" in body
+    assert {send(server, route, rebound)[0] for route in routes()} == {403, 503}
+    assert server.ask("POST", "/api/v1/write", compressed(series("n", [now()])), WRITE_HEADERS | rebound)[0] == 503
+    assert total(server, 'count({__name__=~"m|n"})') == 1
+    for host in ["localhost", "[::1]:1234", "metrics.example"]:
+        assert server.ask("GET", "/api/v1/labels", headers={"Host": host})[0] == 200, host
 
 
 @pytest.mark.parametrize(

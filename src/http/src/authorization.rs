@@ -21,12 +21,12 @@ pub(crate) use self::authorized::Authorized;
 use self::credentials::VerifiedToken;
 pub use self::tenant_header::TENANT_HEADER;
 use self::tenant_header::TenantHeader;
-use super::HttpState;
 use super::connections::ClientAddress;
-use super::error::ApiError;
+use super::error::{ApiError, ErrorType};
 use super::local_client::is_local;
 use super::refusals::Refused;
 use super::route_table::{Permission, Permissions};
+use super::{HttpState, foreign_host};
 
 /// The header that every scrape sends.
 const SCRAPE_HEADER: &str = "x-prometheus-scrape-timeout-seconds";
@@ -40,6 +40,13 @@ pub(crate) async fn authorize(
     let (mut parts, body) = request.into_parts();
     let permission = permissions.of(matched_route(&parts));
     let requirement = permission.requirement(&parts.method);
+
+    let flags = &state.app.flags;
+    if state.is_loopback_only
+        && let Some(reason) = foreign_host::refusal(&parts, &flags.web_external_url, &flags.listen_addresses)
+    {
+        return misdirected(requirement, ErrorType::Forbidden, reason);
+    }
 
     let authorized = match admit(&state, permission, &parts).await {
         Ok(authorized) => authorized,
@@ -66,6 +73,12 @@ pub(crate) async fn authorize(
 
     parts.extensions.insert(authorized);
     next.run(Request::from_parts(parts, body)).await
+}
+
+/// Refuses a request with a wrong header. A push gets 503, because its sender would drop the samples after a 4xx status.
+fn misdirected(requirement: Requirement, kind: ErrorType, reason: String) -> Response {
+    let is_push = matches!(requirement, Requirement::Tenant(Role::Write) | Requirement::Anonymous(Role::Write));
+    if is_push { ApiError::temporary(reason) } else { ApiError::new(kind, reason) }.into_response()
 }
 
 /// Checks a request against the policy. In the mode `report`, it passes as if there were no policy.

@@ -12,6 +12,7 @@ mod cross_origin;
 mod error;
 mod federate;
 mod flight_login;
+mod foreign_host;
 mod guarded_body;
 mod json;
 mod lifecycle;

@@ -22,6 +22,10 @@ pub(crate) async fn bind(addresses: &[String]) -> io::Result<Vec<TcpListener>> {
     Ok(listeners)
 }
 
+pub(crate) fn is_on_loopback(listener: &TcpListener) -> bool {
+    listener.local_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback())
+}
+
 async fn bind_one(text: &str) -> io::Result<TcpListener> {
     let address = resolve(text).await?;
     let Some(both) = of_both_families(address) else { return listen(address) };

@@ -69,6 +69,7 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
     let gate = StartupService::new(phase.subscribe());
     let listeners = listen::bind(&flags.listen_addresses).await.map_err(ServerError::Listen)?;
     let web = listeners[0].local_addr().map_err(ServerError::Listen)?;
+    let is_loopback_only = listeners.iter().all(listen::is_on_loopback);
     let registry = Registry::new();
 
     let connections_max = connection_limit::establish(&flags);
@@ -121,7 +122,7 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
         if let Some(access) = &access {
             access.accept_tokens(app.auth.clone(), &app.flags.web_route_prefix);
         }
-        gate.open(crate::router(HttpState::new(app.clone(), manual)?));
+        gate.open(crate::router(HttpState::new(app.clone(), manual, is_loopback_only)?));
         info!("Server is ready to receive web requests.");
 
         let ended = pharos_node::run_until_stopped(&app, async || signals.next().await).await;

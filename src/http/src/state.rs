@@ -19,10 +19,12 @@ pub struct HttpState {
     pub metrics: Arc<HttpMetrics>,
     pub(super) manual: &'static Manual,
     pub(super) refusals: Arc<Refusals>,
+    /// Whether all listeners are on loopback.
+    pub(super) is_loopback_only: bool,
 }
 
 impl HttpState {
-    pub fn new(app: Arc<App>, manual: &'static Manual) -> Result<Self, prometheus::Error> {
+    pub fn new(app: Arc<App>, manual: &'static Manual, is_loopback_only: bool) -> Result<Self, prometheus::Error> {
         let memory = BodyMemory {
             share_bytes: app.memory_shares.request_bodies,
             request_bytes_max: app.memory_shares.one_request(),
@@ -34,6 +36,7 @@ impl HttpState {
             metrics: Arc::new(HttpMetrics::register(&app.registry)?),
             refusals: Arc::new(Refusals::register(&app.registry)?),
             manual,
+            is_loopback_only,
             app,
         })
     }

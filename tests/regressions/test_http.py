@@ -105,6 +105,35 @@ def test_a_page_of_another_origin_cannot_change_state(group, pharos, tmp_path, c
     assert statuses(url(server)) == {"delete": 204, "push": 200, "silence": 200, "quit": 200}
 
 
+def test_the_tenant_header_of_thanos_is_not_ignored(server):
+    """The release stored the samples of all such tenants in the same series."""
+    body = compressed(series("m", [now()]))
+    status, text = server.ask("POST", "/api/v1/write", body, WRITE_HEADERS | {"THANOS-TENANT": "a"})
+    assert status == 503 and b"X-Scope-OrgID: a" in text
+    assert server.ask("GET", "/api/v1/labels", headers={"THANOS-TENANT": "a"})[0] == 400
+    assert query(server, "m") == []
+    for headers in [{"THANOS-TENANT": "a", "X-Scope-OrgID": "a"}, {"THANOS-TENANT": "default-tenant"}]:
+        assert server.ask("POST", "/api/v1/write", body, WRITE_HEADERS | headers)[0] == 204
+
+
+@pytest.mark.parametrize(("flags", "of_alerts"), [([], 200), (["--web.enable-mimir-api"], 503)], ids=["one Alertmanager", "several"])
+def test_a_change_for_a_tenant_is_not_stored_for_anonymous(group, pharos, tmp_path, flags, of_alerts):
+    """The release ignored X-Scope-OrgID at /api/v2 and the Pushgateway."""
+    (tmp_path / "alertmanager.yml").write_text(ALERTMANAGER_CONFIG)
+    features = ["--web.enable-pushgateway", f"--alertmanager.config.file={tmp_path}/alertmanager.yml"]
+    server = group.pharos(pharos, ONE_PARTITION, *features, *flags).ready()
+
+    def post(path, body, kind, tenant="team-a"):
+        return server.ask("POST", path, body, kind | {"X-Scope-OrgID": tenant})
+
+    status, text = post(*CHANGES["silence"])
+    assert status == 400 and b"/mimir/alertmanager/api/v2" in text
+    assert server.ask("GET", "/api/v2/silences")[1].strip() == b"[]"
+    assert post(*CHANGES["push"])[0] == 503
+    assert post("/api/v2/alerts", b'[{"labels": {"alertname": "A"}}]', {"Content-Type": "application/json"})[0] == of_alerts
+    assert [post(*CHANGES[name], "anonymous")[0] for name in ["silence", "push"]] == [200, 200]
+
+
 @pytest.mark.parametrize("command", ["server", "alertmanager"])
 def test_only_pages_of_an_allowed_origin_get_cors_headers(group, pharos, command):
     """The release let any page read, and `pharos alertmanager` exited on the flag."""

@@ -6,6 +6,7 @@
 mod authorized;
 pub(crate) mod credentials;
 mod deleted_tenants;
+mod ignored_tenant;
 mod tenant_header;
 
 use std::sync::Arc;
@@ -59,6 +60,9 @@ pub(crate) async fn authorize(
         }
     };
 
+    if let Some(reason) = ignored_tenant::refusal(&parts, requirement, &authorized, flags) {
+        return misdirected(requirement, ErrorType::BadData, reason);
+    }
     if !permission.serves_deleted_tenants
         && let Some(tenant) = deleted_tenants::suspect(&state.app, requirement, &authorized)
         && let Err(error) = Box::pin(deleted_tenants::confirm(&state.app, tenant)).await

@@ -77,7 +77,9 @@ const json = (reviver?: Reviver) => async (response: Response) => JSON.parse(awa
 type Init = RequestInit & { headers?: Record<string, string> };
 
 async function ask<T>(path: string, init: Init, read: (response: Response) => Promise<T> = json()): Promise<T> {
-  const headers = { ...init.headers, ...loginHeaders(storedAuthorization()), ...(tenant() && { "X-Scope-OrgID": tenant() }) };
+  // The cluster's own Alertmanager refuses changes that name another tenant.
+  const named = path.startsWith("api/v2/") ? "" : tenant();
+  const headers = { ...init.headers, ...loginHeaders(storedAuthorization()), ...(named && { "X-Scope-OrgID": named }) };
   const response = await reach(url(path), { ...init, headers });
   if (response.status === 401) window.dispatchEvent(new Event(UNAUTHORIZED));
   if (!response.ok) throw await failure(response);

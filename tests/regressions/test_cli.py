@@ -10,6 +10,7 @@ from samples import (
     ONE_PARTITION,
     QUICK_SEALS,
     SEAL_DELAY,
+    compressed,
     metric,
     minutes,
     now,
@@ -21,7 +22,7 @@ from samples import (
     url,
     write,
 )
-from servers import eventually
+from servers import WRITE_HEADERS, eventually
 
 ABSENT_RULES = """
 groups:
@@ -96,6 +97,19 @@ def test_a_query_prints_no_control_characters(group, pharos):
 def test_the_usage_of_a_store_prints_no_control_characters(group, pharos):
     """The release sent the escape sequences in a metric name to the terminal."""
     assert_escaped(output(pharos, "store", "usage", sealed_store(group, pharos, ESCAPES, minutes(0, 1))))
+
+
+def test_the_statement_for_a_store_escapes_the_tenant(group, pharos):
+    """The release ended the string literal of each path at the quote."""
+    server = group.pharos(pharos, ONE_PARTITION, QUICK_SEALS).ready()
+    times = minutes(0, 1)
+    body = compressed(series("m", times), series("newest", [times.stop + SEAL_DELAY]))
+    assert server.ask("POST", "/api/v1/write", body, WRITE_HEADERS | {"X-Scope-OrgID": "o'brien"})[0] == 204
+    eventually("the sample is sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 1, 30)
+    server.kill()
+    (path,) = output(pharos, "store", "ls", server.folder / "data", "--paths").splitlines()
+    assert "/o'brien/" in path
+    assert f"""'{path.replace("'", "''")}'""" in output(pharos, "store", "ls", server.folder / "data", "--sql")
 
 
 POSTED = {

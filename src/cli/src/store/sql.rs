@@ -45,7 +45,8 @@ pub(super) fn statement(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::R
         time(to.unwrap_or_default()),
     );
 
-    let names = files.iter().map(|(_, file)| format!("        '{}/{}'", opened.base.replace('\'', "''"), file.key));
+    let names = files.iter().map(|(_, file)| format!("{}/{}", opened.base, file.key));
+    let names = names.map(|path| format!("        '{}'", path.replace('\'', "''")));
     text.push_str(&names.collect::<Vec<_>>().join(",\n"));
     text.push_str("\n    ], union_by_name = true)\n)");
 

@@ -208,9 +208,11 @@ def test_a_statement_that_would_differ_from_duckdb_is_refused(node, query, reaso
     assert status == 400 and reason in body, body
 
 
-def test_the_spreadsheet_format_keeps_texts_and_csv_stays_exact(node):
+def test_the_spreadsheet_format_keeps_texts_and_csv_runs_no_formula(node):
     query = "SELECT '=1+1' AS \"-a\", '007' AS b, 'api' AS c, -1 AS d"
-    assert ask(node, query, format="csv")[1] == b"-a,b,c,d\n=1+1,007,api,-1\n"
+    assert ask(node, query, format="exact-csv")[1] == b"-a,b,c,d\n=1+1,007,api,-1\n"
+    cells = list(csv.reader(io.StringIO(ask(node, f"{query}, '+Inf' AS e", format="csv")[1].decode())))
+    assert cells == [['="-a"', "b", "c", "d", "e"], ['="=1+1"', "007", "api", "-1", "+Inf"]]
     cells = list(csv.reader(io.StringIO(ask(node, query, format="spreadsheet")[1].decode("utf-8-sig"))))
     assert cells == [['="-a"', "b", "c", "d"], ['="=1+1"', '="007"', "api", "-1"]]
 

@@ -16,7 +16,7 @@ use parquet::basic::Compression;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 
 use self::json::JsonWriter;
-use self::spreadsheet::{BYTE_ORDER_MARK, with_protected_texts};
+use self::spreadsheet::{BYTE_ORDER_MARK, with_protected_formulas, with_protected_texts};
 use super::client::Client;
 use super::format::Format;
 use super::message::{PIECE_BYTES, ToNode, encode_batch};
@@ -84,6 +84,7 @@ fn unencodable(error: EncodeError) -> QueryError {
 enum Writer {
     Json(JsonWriter),
     Csv { needs_header: bool },
+    ExactCsv { needs_header: bool },
     Spreadsheet { needs_header: bool },
     Arrow(Box<StreamWriter<Vec<u8>>>),
     Parquet(Box<ArrowWriter<Vec<u8>>>),
@@ -94,6 +95,7 @@ impl Writer {
         Ok(match format {
             Format::Json => Self::Json(JsonWriter::new(schema)),
             Format::Csv => Self::Csv { needs_header: true },
+            Format::ExactCsv => Self::ExactCsv { needs_header: true },
             Format::Spreadsheet => Self::Spreadsheet { needs_header: true },
             Format::Arrow => Self::Arrow(Box::new(StreamWriter::try_new(Vec::new(), schema)?)),
             Format::Parquet => {
@@ -109,7 +111,10 @@ impl Writer {
     fn write(&mut self, batch: &RecordBatch) -> Result<Vec<u8>, EncodeError> {
         match self {
             Self::Json(writer) => writer.write(batch),
-            Self::Csv { needs_header } => csv(batch, std::mem::take(needs_header), Vec::new()),
+            Self::Csv { needs_header } => {
+                csv(&with_protected_formulas(batch)?, std::mem::take(needs_header), Vec::new())
+            }
+            Self::ExactCsv { needs_header } => csv(batch, std::mem::take(needs_header), Vec::new()),
             Self::Spreadsheet { needs_header } => {
                 let start = if *needs_header { BYTE_ORDER_MARK } else { "" };
                 csv(&with_protected_texts(batch)?, std::mem::take(needs_header), start.into())
@@ -131,7 +136,7 @@ impl Writer {
     fn finish(self, warnings: &[String]) -> Result<Vec<u8>, EncodeError> {
         Ok(match self {
             Self::Json(writer) => writer.finish(warnings),
-            Self::Csv { .. } | Self::Spreadsheet { .. } => Vec::new(),
+            Self::Csv { .. } | Self::ExactCsv { .. } | Self::Spreadsheet { .. } => Vec::new(),
             Self::Arrow(writer) => writer.into_inner()?,
             Self::Parquet(writer) => writer.into_inner()?,
         })

@@ -106,7 +106,7 @@ wire_enum!(Call {
     6 = Finish(is_truncated),
 });
 wire_enum!(Failure { 0 = Invalid(reason), 1 = Execution(reason), 2 = Internal(reason) });
-wire_enum!(Format { 0 = Json, 1 = Csv, 2 = Spreadsheet, 3 = Arrow, 4 = Parquet });
+wire_enum!(Format { 0 = Json, 1 = Csv, 2 = Spreadsheet, 3 = Arrow, 4 = Parquet, 5 = ExactCsv });
 wire_struct!(Job { text, now_ms, rows_max, format, threads });
 wire_struct!(Opened { source, shares, description, labels });
 wire_struct!(PromqlCall { text, start_ms, end_ms, step_ms });

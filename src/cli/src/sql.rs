@@ -21,12 +21,16 @@ const PARAMETERS: [&str; 4] = ["start", "end", "limit", "timeout"];
 
 pub(crate) fn command() -> Command {
     let output = output::arg()
-        .help("Output format. A spreadsheet may run the texts in csv as formulas, but not those in spreadsheet.");
+        .help("Output format. csv escapes formulas, spreadsheet also texts such as 007, and exact-csv nothing.");
 
     Command::new("sql")
         .about("Run a SQL query against a server")
         .args(operand_args("STATEMENT", "SQL, or - to read standard input."))
-        .arg(output.value_parser(["table", "json", "csv", "spreadsheet", "arrow", "parquet"]).default_value("table"))
+        .arg(
+            output
+                .value_parser(["table", "json", "csv", "exact-csv", "spreadsheet", "arrow", "parquet"])
+                .default_value("table"),
+        )
         .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to query."))
         .arg(time_flag::arg("start", "Ignore samples before this time."))
         .arg(time_flag::arg("end", "Ignore samples after this time."))

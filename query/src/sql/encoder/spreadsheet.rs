@@ -14,6 +14,15 @@ pub(super) const BYTE_ORDER_MARK: &str = "\u{feff}";
 const CONSTANT_CHARS_MAX: usize = 120;
 
 pub(super) fn with_protected_texts(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    with_texts(batch, cell)
+}
+
+/// Changes only the texts that a spreadsheet would run, so that other programs can still read the rest.
+pub(super) fn with_protected_formulas(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    with_texts(batch, |text| if has_formula(text) { cell(text) } else { text.to_owned() })
+}
+
+fn with_texts(batch: &RecordBatch, cell: fn(&str) -> String) -> Result<RecordBatch, ArrowError> {
     let protect = |column: &ArrayRef| -> ArrayRef {
         match column.as_string_opt::<i32>() {
             Some(texts) => Arc::new(texts.iter().map(|text| text.map(cell)).collect::<StringArray>()),
@@ -22,6 +31,12 @@ pub(super) fn with_protected_texts(batch: &RecordBatch) -> Result<RecordBatch, A
     };
     let names = batch.schema_ref().fields().iter().map(|field| cell(field.name()));
     RecordBatch::try_from_iter(names.zip(batch.columns().iter().map(protect)))
+}
+
+/// Returns whether a text, or a part that may become a cell of its own, is a formula. Numbers such as `+Inf` are not.
+fn has_formula(text: &str) -> bool {
+    let mut parts = text.split([';', '\t', '\n', '\r']).map(str::trim_start);
+    parts.any(|part| part.len() > 1 && part.starts_with(['=', '+', '-', '@']) && part.parse::<f64>().is_err())
 }
 
 fn cell(text: &str) -> String {
@@ -52,6 +67,12 @@ fn cell(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn numbers_and_words_are_no_formulas() {
+        assert_eq!(["=1+1", "+A1", "-1+A1", "@SUM(A1)", " =A1", "a;=A1"].map(has_formula), [true; 6]);
+        assert_eq!(["+Inf", "-1.5e3", "-", "a=b", "007", ""].map(has_formula), [false; 6]);
+    }
 
     #[test]
     fn only_plain_words_are_written_as_they_are() {

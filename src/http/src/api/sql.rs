@@ -35,8 +35,9 @@ pub(crate) async fn run(
     RequestOrigin(origin): RequestOrigin,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let format = Format::named(params.get("format").unwrap_or("json"))
-        .ok_or_else(|| ApiError::invalid_parameter("format", "must be json, csv, spreadsheet, arrow or parquet"))?;
+    let format = Format::named(params.get("format").unwrap_or("json")).ok_or_else(|| {
+        ApiError::invalid_parameter("format", "must be json, csv, exact-csv, spreadsheet, arrow or parquet")
+    })?;
     let text =
         params.get("query").ok_or_else(|| ApiError::invalid_parameter("query", "a SQL statement is required"))?;
     let range = params.range()?;

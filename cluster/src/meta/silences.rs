@@ -3,10 +3,13 @@
 //! Each silence carries its retention time. Deletion depends only on the timestamps in commands, so all replicas delete
 //! the same silences.
 
+mod shards;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::shards::Silences;
 use super::topology::CHANGES_MAX;
 
 /// Maximum number of silences, including expired ones that are still shown.
@@ -38,13 +41,6 @@ pub struct SilenceWrite {
     pub content: String,
 }
 
-/// All silences by id.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Silences {
-    by_id: BTreeMap<String, SilenceText>,
-}
-
 /// The reason why a write was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SilenceRejection {
@@ -54,27 +50,6 @@ pub(super) enum SilenceRejection {
 }
 
 impl Silences {
-    pub fn get(&self, id: &str) -> Option<&SilenceText> {
-        self.by_id.get(id)
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &SilenceText)> {
-        self.by_id.iter().map(|(id, silence)| (id.as_str(), silence))
-    }
-
-    pub fn len(&self) -> usize {
-        self.by_id.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.by_id.is_empty()
-    }
-
-    /// Returns the total size of all ids and contents, in bytes.
-    pub fn bytes(&self) -> usize {
-        self.by_id.iter().map(|(id, silence)| id.len() + silence.content.len()).sum()
-    }
-
     /// Checks that the whole batch may be written.
     pub(super) fn check(
         &self,
@@ -91,18 +66,11 @@ impl Silences {
             return Err(SilenceRejection::Conflict(id.clone(), version(id)));
         }
 
-        let stays =
-            |id: &str, silence: &SilenceText| silence.keep_until_ms >= forget_before_ms && !writes.contains_key(id);
-        let others = self.iter().filter(|(id, silence)| stays(id, silence));
-        let others = others.map(|(id, silence)| (id, silence.content.len()));
-        let written = writes.iter().map(|(id, write)| (id.as_str(), write.content.len()));
-        let mut silences = 0;
-        let mut bytes = 0;
-        for (id, content_bytes) in others.chain(written) {
-            (silences, bytes) = (silences + 1, bytes + id.len() + content_bytes);
-        }
+        let mut after = self.clone();
+        after.write(writes.clone(), forget_before_ms);
+        let bytes = after.bytes();
 
-        let reason = if silences > SILENCES_MAX {
+        let reason = if after.len() > SILENCES_MAX {
             format!("there are {} silences, no more than {SILENCES_MAX} are kept", self.len())
         } else if bytes > SILENCES_BYTES_MAX {
             format!("all silences would take {bytes} bytes, the limit is {SILENCES_BYTES_MAX}")
@@ -114,8 +82,8 @@ impl Silences {
 
     /// Writes a batch that has passed `check`, and deletes the silences whose retention has expired.
     pub(super) fn write(&mut self, writes: BTreeMap<String, SilenceWrite>, forget_before_ms: i64) {
-        self.by_id.retain(|_, silence| silence.keep_until_ms >= forget_before_ms);
-        self.by_id.extend(writes.into_iter().map(|(id, write)| (id, write.written())));
+        self.forget(forget_before_ms);
+        self.extend(writes.into_iter().map(|(id, write)| (id, write.written())));
     }
 
     /// Returns whether the batch has already been written, which identifies a retry.

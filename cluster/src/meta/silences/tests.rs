@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
 
 use super::super::command::{Command, CommandResult};
@@ -77,13 +79,23 @@ fn silences_are_bounded_in_number_and_size() {
     );
 
     let small = |at: usize| (at.to_string(), write(0, 2, "").written());
-    std::sync::Arc::make_mut(&mut state.silences).by_id.extend((2..SILENCES_MAX).map(small));
+    std::sync::Arc::make_mut(&mut state.silences).extend((2..SILENCES_MAX).map(small));
     refused(&mut state, command([("one.more", write(0, 2, ""))], 0), "there are 10000 silences");
     assert_eq!(
         state.apply_command(command([("a", write(1, 2, ""))], 0)),
         CommandResult::Done,
         "one that is there can be changed"
     );
+}
+
+#[test]
+fn a_write_copies_few_of_the_other_silences() {
+    let silence = |at: usize| (format!("{:02x}-{at}", at % 256), write(0, 10, "x").written());
+    let before = Silences::from((0..SILENCES_MAX).map(silence).collect::<BTreeMap<_, _>>());
+    let mut after = before.clone();
+    after.write([("ff-new".to_owned(), write(0, 10, "y"))].into(), 10);
+    assert_eq!(after.unshared_ids(&before).count(), SILENCES_MAX / 256 + 1);
+    assert_eq!(after.changed_since(&before), ["ff-new"].into());
 }
 
 /// A fixture of metadata with silences, as written since protocol version 4.
@@ -104,6 +116,32 @@ fn metadata_without_silences_is_as_older_nodes_have_it() {
 }
 
 proptest! {
+    #[test]
+    fn the_shards_agree_with_a_plain_map(
+        commands in proptest::collection::vec(
+            (proptest::collection::btree_map("[abé]{1,3}", (0..20i64, "[xy]{0,2}"), 0..4), 0..10i64),
+            0..30,
+        )
+    ) {
+        let mut silences = Silences::default();
+        let mut plain = BTreeMap::<String, SilenceText>::new();
+        for (writes, forget_before_ms) in commands {
+            let (before, plain_before) = (silences.clone(), plain.clone());
+            let writes = writes.into_iter().map(|(id, (until, content))| (id, write(0, until, &content)));
+            let writes: BTreeMap<_, _> = writes.collect();
+            silences.write(writes.clone(), forget_before_ms);
+            plain.retain(|_, silence| silence.keep_until_ms >= forget_before_ms);
+            plain.extend(writes.into_iter().map(|(id, write)| (id, write.written())));
+
+            prop_assert_eq!(serde_json::to_string(&silences).unwrap(), serde_json::to_string(&plain).unwrap());
+            let bytes: usize = plain.iter().map(|(id, silence)| id.len() + silence.content.len()).sum();
+            prop_assert_eq!((silences.len(), silences.bytes()), (plain.len(), bytes));
+            let ids = plain.keys().chain(plain_before.keys()).map(String::as_str);
+            let changed: BTreeSet<_> = ids.filter(|id| plain.get(*id) != plain_before.get(*id)).collect();
+            prop_assert_eq!(silences.changed_since(&before), changed);
+        }
+    }
+
     /// Repeating any write changes nothing, and the resulting state can be read back.
     #[test]
     fn a_repeated_change_succeeds_once(

@@ -5,13 +5,16 @@
 //! and the classic result wins if they differ, so that no existing configuration changes its meaning.
 
 mod classic;
+mod index;
 mod lex;
+mod literals;
 mod print;
 mod utf8;
 
 use pharos_model::matcher::{MatchOp, Matcher};
 use pharos_model::regex::{RegexError, check_syntax};
 
+pub(crate) use index::Index;
 pub use print::{DisplayMatcher, display_all};
 
 /// The grammar with which matchers are parsed. It is selected with `--enable-feature`.

@@ -3,56 +3,72 @@
 //! A source inhibits even if it is muted itself. An alert that matches both sides of a rule is not inhibited by alerts
 //! that also match both sides. An alert therefore never inhibits itself, and a rule without matchers inhibits nothing.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use pharos_model::LabelSet;
 use pharos_model::matcher::all_match;
+use pharos_model::{LabelSet, TimestampMs};
 
-use crate::alerts::{Alert, AsOf};
+use crate::alerts::{Alert, AsOf, End};
 use crate::config::InhibitRule;
+use crate::matcher::Index;
 
 #[derive(Debug, Default)]
 pub struct Inhibitor {
     rules: Vec<Rule>,
+    by_source: Index,
+    by_target: Index,
 }
 
 #[derive(Debug)]
 struct Rule {
     rule: InhibitRule,
-    /// The rule's source alerts, indexed by their values for its `equal` labels.
-    sources: HashMap<LabelSet, Sources>,
+    sources: BTreeMap<SourceKey, Arc<Alert>>,
+    /// The end under which each source is filed.
+    ends: HashMap<LabelSet, TimestampMs>,
 }
 
-#[derive(Debug, Default)]
-struct Sources {
-    one_sided: BTreeMap<LabelSet, Arc<Alert>>,
-    /// Sources that also match the rule's target matchers.
-    two_sided: BTreeMap<LabelSet, Arc<Alert>>,
+/// Orders the sources that can inhibit the same alerts so that the first of them fires if any does.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct SourceKey {
+    /// The source's values for the rule's `equal` labels.
+    equal: LabelSet,
+    /// Whether the source also matches the rule's target matchers.
+    is_target: bool,
+    end: Reverse<TimestampMs>,
+    labels: LabelSet,
 }
 
 impl Inhibitor {
     pub fn new(rules: Vec<InhibitRule>) -> Self {
-        let without_sources = |rule| Rule { rule, sources: HashMap::new() };
-        Self { rules: rules.into_iter().map(without_sources).collect() }
+        let by_source = Index::from_lists(rules.iter().map(|rule| &rule.source_matchers));
+        let by_target = Index::from_lists(rules.iter().map(|rule| &rule.target_matchers));
+        let without_sources = |rule| Rule { rule, sources: BTreeMap::new(), ends: HashMap::new() };
+        Self { rules: rules.into_iter().map(without_sources).collect(), by_source, by_target }
     }
 
     /// Adds or updates an alert as a source of the rules that it matches.
     pub fn put(&mut self, alert: &Arc<Alert>) {
-        for rule in self.rules.iter_mut().filter(|rule| all_match(&rule.rule.source_matchers, &alert.labels)) {
-            let sources = rule.sources.entry(rule.rule.equal_labels(&alert.labels)).or_default();
-            let is_target = all_match(&rule.rule.target_matchers, &alert.labels);
-            let side = if is_target { &mut sources.two_sided } else { &mut sources.one_sided };
-            side.insert(alert.labels.clone(), alert.clone());
+        let end = match alert.end {
+            End::Open => TimestampMs::MAX,
+            End::ExpiresAt(at) | End::TimesOutAt(at) => at,
+            End::Resolved(_) => return self.remove(&alert.labels),
+        };
+        for at in self.by_source.candidates(&alert.labels, 0) {
+            let rule = &mut self.rules[at];
+            if rule.ends.contains_key(&alert.labels) || all_match(&rule.rule.source_matchers, &alert.labels) {
+                rule.put(alert, end);
+            }
         }
     }
 
-    /// Removes an alert that has disappeared without being resolved.
+    /// Removes an alert that is resolved or has disappeared.
     pub fn remove(&mut self, labels: &LabelSet) {
-        for rule in self.rules.iter_mut().filter(|rule| all_match(&rule.rule.source_matchers, labels)) {
-            if let Some(sources) = rule.sources.get_mut(&rule.rule.equal_labels(labels)) {
-                sources.one_sided.remove(labels);
-                sources.two_sided.remove(labels);
+        for at in self.by_source.candidates(labels, 0) {
+            let rule = &mut self.rules[at];
+            if let Some(end) = rule.ends.remove(labels) {
+                rule.sources.remove(&rule.key(labels, end));
             }
         }
     }
@@ -60,29 +76,46 @@ impl Inhibitor {
     /// Drops sources that are no longer firing, and those for which `is_known` is false because they were removed
     /// without being resolved.
     pub fn retain(&mut self, as_of: AsOf, is_known: impl Fn(&LabelSet) -> bool) {
-        let keep = |labels: &LabelSet, alert: &mut Arc<Alert>| alert.fires(as_of) && is_known(labels);
         for rule in &mut self.rules {
-            rule.sources.retain(|_, Sources { one_sided, two_sided }| {
-                one_sided.retain(keep);
-                two_sided.retain(keep);
-                !(one_sided.is_empty() && two_sided.is_empty())
-            });
+            rule.sources.retain(|key, alert| alert.fires(as_of) && is_known(&key.labels));
+            rule.ends = rule.sources.keys().map(|key| (key.labels.clone(), key.end.0)).collect();
         }
     }
 
     /// Returns a firing alert that inhibits the alert with `labels`, and the rule that applies.
     pub fn inhibited_by(&self, labels: &LabelSet, as_of: AsOf) -> Option<(&Arc<Alert>, &InhibitRule)> {
-        let targeted = self.rules.iter().filter(|rule| all_match(&rule.rule.target_matchers, labels));
-        targeted.filter_map(|rule| Some((rule.source_for(labels, as_of)?, &rule.rule))).next()
+        let candidates = self.by_target.candidates(labels, 0).into_iter().map(|at| &self.rules[at]);
+        let mut targeted =
+            candidates.filter(|it| !it.sources.is_empty() && all_match(&it.rule.target_matchers, labels));
+        targeted.find_map(|rule| Some((rule.source_for(labels, as_of)?, &rule.rule)))
     }
 }
 
 impl Rule {
+    fn put(&mut self, alert: &Arc<Alert>, end: TimestampMs) {
+        let mut key = self.key(&alert.labels, end);
+        if let Some(before) = self.ends.insert(alert.labels.clone(), end).filter(|before| *before != end) {
+            key.end = Reverse(before);
+            self.sources.remove(&key);
+            key.end = Reverse(end);
+        }
+        self.sources.insert(key, alert.clone());
+    }
+
+    fn key(&self, labels: &LabelSet, end: TimestampMs) -> SourceKey {
+        let is_target = all_match(&self.rule.target_matchers, labels);
+        SourceKey { equal: self.rule.equal_labels(labels), is_target, end: Reverse(end), labels: labels.clone() }
+    }
+
     fn source_for(&self, target: &LabelSet, as_of: AsOf) -> Option<&Arc<Alert>> {
-        let Sources { one_sided, two_sided } = self.sources.get(&self.rule.equal_labels(target))?;
-        let is_source = || all_match(&self.rule.source_matchers, target);
-        let one = one_sided.values().find(|alert| alert.fires(as_of));
-        one.or_else(|| two_sided.values().find(|alert| alert.fires(as_of)).filter(|_| !is_source()))
+        let equal = self.rule.equal_labels(target);
+        let firing = |is_target| {
+            let end = Reverse(TimestampMs::MAX);
+            let first = SourceKey { equal: equal.clone(), is_target, end, labels: LabelSet::empty() };
+            let (key, alert) = self.sources.range(first..).next()?;
+            (key.equal == equal && key.is_target == is_target && alert.fires(as_of)).then_some(alert)
+        };
+        firing(false).or_else(|| firing(true).filter(|_| !all_match(&self.rule.source_matchers, target)))
     }
 }
 
@@ -97,7 +130,6 @@ mod tests {
     use pharos_model::Matcher;
 
     use super::*;
-    use crate::alerts::End;
 
     fn labels(text: &str) -> LabelSet {
         LabelSet::from_pairs(text.split_whitespace().filter_map(|pair| pair.split_once('=')))
@@ -163,6 +195,19 @@ mod tests {
         assert!(is_muted(&inhibitor, "severity=warn site=a"));
         inhibitor.put(&alert(sources[1], End::ExpiresAt(10)));
         assert!(!is_muted(&inhibitor, "severity=warn site=a"), "its time is over, nobody has to say so");
+    }
+
+    #[test]
+    fn the_source_that_ends_last_is_tried_first_and_resolved_ones_are_dropped() {
+        let mut inhibitor = inhibitor(rule("severity=page", "severity=warn", ""), &["severity=page node=0"]);
+        for (node, end) in
+            [(0, End::Resolved(20)), (1, End::ExpiresAt(30)), (2, End::ExpiresAt(20)), (1, End::ExpiresAt(5))]
+        {
+            inhibitor.put(&alert(&format!("severity=page node={node}"), end));
+        }
+        let nodes: Vec<_> = inhibitor.rules[0].sources.keys().map(|key| key.labels.get_or_empty("node")).collect();
+        assert_eq!(nodes, ["2", "1"]);
+        assert!(is_muted(&inhibitor, "severity=warn"));
     }
 
     #[test]

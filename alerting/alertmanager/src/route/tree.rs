@@ -8,7 +8,7 @@ use pharos_model::LabelSet;
 use pharos_model::matcher::{Matcher, all_match};
 
 use crate::config::{GroupBy, Route};
-use crate::matcher::display_all;
+use crate::matcher::{Index, display_all};
 
 const GROUP_WAIT: Duration = Duration::from_secs(30);
 const GROUP_INTERVAL: Duration = Duration::from_secs(5 * 60);
@@ -37,11 +37,16 @@ pub struct Node {
     /// The index of this route among all routes, in file order.
     pub position: usize,
     pub children: Vec<Node>,
+    /// The matchers of the children, by position.
+    index: Index,
 }
 
 /// The routing tree, represented by its root.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tree(Node);
+
+/// How the routes so far group their alerts, by route key.
+type Known = BTreeMap<Arc<str>, Vec<GroupBy>>;
 
 impl Tree {
     pub fn new(route: &Route) -> Self {
@@ -60,8 +65,9 @@ impl Tree {
             duplicates_before: 0,
             position: 0,
             children: Vec::new(),
+            index: Index::default(),
         };
-        Self(root.below(route, None, &mut Vec::new(), &mut 0))
+        Self(root.below(route, None, &mut Known::new(), &mut 0))
     }
 
     pub fn root(&self) -> &Node {
@@ -80,14 +86,8 @@ impl Tree {
 impl Node {
     /// Builds the node for `route`, which inherits its missing settings from `self`. For the root, `self` holds the
     /// defaults.
-    fn below(
-        &self,
-        route: &Route,
-        above: Option<&str>,
-        known: &mut Vec<(Arc<str>, GroupBy)>,
-        count: &mut usize,
-    ) -> Self {
-        let mut separate = Vec::new();
+    fn below(&self, route: &Route, above: Option<&str>, known: &mut Known, count: &mut usize) -> Self {
+        let mut separate = Known::new();
         let known = if route.is_separate { &mut separate } else { known };
 
         let mut labels = self.labels.clone();
@@ -107,11 +107,12 @@ impl Node {
             duplicates_before: 0,
             position: *count,
             children: Vec::new(),
+            index: Index::from_lists(route.routes.iter().map(|child| &child.matchers)),
         };
 
-        let own = (node.key.clone(), node.group_by.clone());
-        node.duplicates_before = known.iter().filter(|other| **other == own).count();
-        known.push(own);
+        let same_key = known.entry(node.key.clone()).or_default();
+        node.duplicates_before = same_key.iter().filter(|other| **other == node.group_by).count();
+        same_key.push(node.group_by.clone());
 
         *count += 1;
         node.children = route.routes.iter().map(|route| node.below(route, Some(&*node.key), known, count)).collect();
@@ -124,7 +125,7 @@ impl Node {
             return false;
         }
         let before = found.len();
-        for child in &self.children {
+        for child in self.index.candidates(alert, 0).into_iter().map(|at| &self.children[at]) {
             if child.find(alert, found) && !child.continues {
                 break;
             }

@@ -182,6 +182,15 @@ impl Log {
         true
     }
 
+    /// Changes an entry in place, which unlike [`Self::put`] does not cost its size. `change` must add no imported alerts.
+    pub fn change(&mut self, key: &LogKey, change: impl FnOnce(&mut Entry)) {
+        let Some((number, entry)) = self.entries.get_mut(key) else { return };
+        change(Arc::make_mut(entry));
+        self.newest += 1;
+        self.by_number.remove(&std::mem::replace(number, self.newest));
+        self.by_number.insert(self.newest, key.clone());
+    }
+
     pub fn entries(&self) -> usize {
         self.entries.len()
     }

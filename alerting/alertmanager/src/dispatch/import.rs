@@ -94,20 +94,23 @@ impl Dispatcher {
 
         let hash = alert_hash(&alert.labels);
         for key in self.log.take_imported(hash) {
-            let Some(mut entry) = self.log.get(&key).map(|entry| Entry::clone(entry)) else { continue };
-            let Some(imported) = entry.imported.as_mut().filter(|imported| imported.alerts.contains(&hash)) else {
+            let Some(entry) = self.log.get(&key) else { continue };
+            let Some(imported) = entry.imported.as_ref().filter(|imported| imported.alerts.contains(&hash)) else {
                 continue;
             };
 
-            imported.alerts.remove(&hash);
+            // A group's alerts arrive one at a time, so only this one may be visited.
+            let mut added = Entry { written_at: entry.written_at, ..Entry::default() };
             if alert.starts_at <= imported.notified_at || ctx.now <= imported.any_until {
-                let notified = || NotifiedAlert { alert: alert.clone(), renotify: false };
-                entry.notified.entry(alert.labels.clone()).or_insert_with(notified);
+                added.notified.insert(alert.labels.clone(), NotifiedAlert { alert: alert.clone(), renotify: false });
             }
 
-            entry.written_by(self.me, ctx.now);
-            self.log.put(&key, &entry);
-            self.track_notified(&key, &entry, ctx);
+            self.track_notified(&key, &added, ctx);
+            self.log.change(&key, |entry| {
+                entry.imported.iter_mut().for_each(|imported| _ = imported.alerts.remove(&hash));
+                added.notified.into_iter().for_each(|(labels, it)| _ = entry.notified.entry(labels).or_insert(it));
+                entry.written_by(self.me, ctx.now);
+            });
         }
     }
 }

@@ -124,3 +124,18 @@ fn entries_that_cannot_be_imported_are_listed() {
         ]
     );
 }
+
+#[test]
+fn the_alerts_of_an_imported_entry_arrive_without_copying_it() {
+    let hash = |job: usize| alert_hash(&LabelSet::from_pairs([("alertname", "Down"), ("job", &job.to_string())]));
+    let mut node =
+        heir(vec![NflogEntry { firing: (0..50).map(hash).collect(), ..notified("{}", "all", "webhook", "") }]);
+    let entry = |node: &SingleNode| node.dispatcher.log().since(0).next().map(|(_, entry)| Arc::as_ptr(entry));
+    let before = entry(&node);
+    for job in 0..50 {
+        node.post(&format!("alertname=Down job={job}"), 300);
+        node.disk.clear();
+        assert_eq!(entry(&node), before);
+    }
+    assert!(node.notified_until(300).iter().all(|notification| notification.contains("pagerduty")));
+}

@@ -4,6 +4,8 @@
 mod counts;
 mod dry_run;
 mod journal;
+mod listing;
+mod lock;
 mod notify;
 mod outbox;
 mod saving;
@@ -36,11 +38,9 @@ use crate::alerts::store::Limits;
 use crate::config::Config;
 use crate::deliver::NodeId;
 use crate::deliver::notification_log::LogKey;
-use crate::dispatch::{
-    ActiveConfig, Command, Context, Dispatcher, GroupNotifications, Options, PeerMessage, PostResult,
-};
+use crate::dispatch::{ActiveConfig, Command, Context, Dispatcher, Options, PeerMessage, PostResult};
 use crate::import::nflog::NflogEntry;
-use crate::mute::silence::Silences;
+use crate::mute::silence::Silencer;
 pub use crate::send::Senders;
 use crate::send::metrics::Metrics;
 
@@ -48,6 +48,7 @@ pub use crate::alerts::labels::AlertLabels;
 pub use counts::Counts;
 pub use dry_run::DryRun;
 use journal::Journal;
+use lock::{DispatcherLock, visiting};
 pub use notify::forward;
 use outbox::Outbox;
 use saving::WriteFailure;
@@ -89,7 +90,7 @@ pub struct Alertmanager(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    dispatcher: Mutex<Dispatcher>,
+    dispatcher: DispatcherLock,
     receivers: RwLock<BTreeMap<String, Vec<Receiver>>>,
     alert_labels: RwLock<AlertLabels>,
     peers: Arc<dyn Peers>,
@@ -147,7 +148,7 @@ impl Alertmanager {
         let dispatcher = Dispatcher::new(me, settings.options, active_config, records, &ctx);
 
         Ok(Self(Arc::new(Shared {
-            dispatcher: Mutex::new(dispatcher),
+            dispatcher: DispatcherLock::new(dispatcher),
             receivers: RwLock::new(receivers(senders)),
             alert_labels: RwLock::default(),
             outbox: Outbox::new(peers.clone()),
@@ -171,17 +172,17 @@ impl Alertmanager {
         *self.0.receivers.write() = receivers(senders);
         let ctx = self.context();
         let active_config = ActiveConfig::new(config, version);
-        let mut dispatcher = self.0.dispatcher.lock();
-        dispatcher.warnings_for(&active_config).iter().for_each(|warning| warn!("{warning}"));
-        dispatcher.apply(active_config, &ctx);
-        drop(dispatcher);
+        self.0.dispatcher.work(|dispatcher| {
+            dispatcher.warnings_for(&active_config).iter().for_each(|warning| warn!("{warning}"));
+            dispatcher.apply(active_config, &ctx);
+        });
         self.0.wake.notify_one();
     }
 
     /// Returns the warnings that an operator should see before `config` is applied.
     pub fn warnings_for(&self, config: &Config) -> Vec<String> {
         let next = ActiveConfig::new(config.clone(), 0);
-        self.inspect(|view| view.dispatcher.warnings_for(&next))
+        self.0.dispatcher.work(|dispatcher| dispatcher.warnings_for(&next))
     }
 
     pub fn set_alert_limits(&self, limits: Limits) {
@@ -198,8 +199,8 @@ impl Alertmanager {
         self.0.dispatcher.lock().set_posted_ceiling(bytes);
     }
 
-    pub fn change_silences(&self, change: impl FnOnce(&mut Silences)) {
-        change(self.0.dispatcher.lock().silences_mut());
+    pub fn change_silences(&self, change: impl FnOnce(&mut Silencer)) {
+        change(self.0.dispatcher.lock().silencer_mut());
     }
 
     /// Sets the configured rule groups and their evaluation intervals. The names are those used in alert batches.
@@ -220,21 +221,11 @@ impl Alertmanager {
         inspect(View { dispatcher: &self.0.dispatcher.lock(), ctx: &ctx })
     }
 
-    /// Returns which alerts each receiver was notified of, according to this node.
-    pub fn notifications(&self) -> Vec<GroupNotifications> {
-        let mut groups = self.inspect(|view| view.dispatcher.notifications(view.ctx));
-        let failed_notifications = self.0.failed_notifications.lock();
-        for receiver in groups.iter_mut().flat_map(|group| &mut group.receivers) {
-            receiver.last_error = failed_notifications.get(&receiver.log_key).map(|failure| failure.message.clone());
-        }
-        groups
-    }
-
     /// Accepts alerts from a client. Before returning, it writes the accepted alerts to the local disk and, if any peer
     /// is alive, waits briefly until one has received them. If no disk takes them, they are notified all the same, and
     /// [`PostResult::unsaved`] says that the request must not be acknowledged.
     pub async fn post(&self, alerts: Vec<PostedAlert>, legacy_names: bool) -> PostResult {
-        while !self.inspect(|view| view.dispatcher.accepts_alerts(view.ctx)) {
+        while !self.0.dispatcher.in_turn(|it| it.lock().accepts_alerts(&self.context())).await {
             sleep(SETTLED_POLL).await;
         }
 
@@ -243,8 +234,9 @@ impl Alertmanager {
         let mut posted = PostResult::default();
         while alerts.len() > 0 {
             // The lock and the thread are released between batches, so that a large request does not stall others.
-            let batch = alerts.by_ref().take(POST_BATCH_ALERTS).collect();
-            posted.extend(self.0.dispatcher.lock().post(batch, legacy_names, &ctx));
+            let batch: Vec<_> = alerts.by_ref().take(POST_BATCH_ALERTS).collect();
+            let post = |it: &DispatcherLock| visiting(batch.len(), || it.lock().post(batch, legacy_names, &ctx));
+            posted.extend(self.0.dispatcher.in_turn(post).await);
             if alerts.len() > 0 {
                 tokio::task::yield_now().await;
             }
@@ -278,7 +270,9 @@ impl Alertmanager {
         let messages: Vec<PeerMessage> = serde_json::from_slice(messages)?;
         let ctx = self.context();
         for message in messages {
-            let commands = self.0.dispatcher.lock().receive(from, message, &ctx);
+            let mut dispatcher = self.0.dispatcher.lock();
+            let commands = visiting(dispatcher.alerts_for(&message), || dispatcher.receive(from, message, &ctx));
+            drop(dispatcher);
             self.0.carry_out(commands);
         }
         self.0.wake.notify_one();
@@ -293,12 +287,9 @@ impl Alertmanager {
             let ctx = self.context();
             if ctx.monotonic >= cleaned_at + self.0.gc_interval {
                 cleaned_at = ctx.monotonic;
-                self.0.dispatcher.lock().forget_outdated(&ctx);
+                self.0.dispatcher.work(|dispatcher| dispatcher.forget_outdated(&ctx));
             }
-            let (commands, wait) = {
-                let mut dispatcher = self.0.dispatcher.lock();
-                (dispatcher.tick(&ctx), dispatcher.wake_after(&ctx))
-            };
+            let (commands, wait) = self.0.dispatcher.in_turn(|_| self.0.tick()).await;
             self.0.carry_out(commands);
             self.0.retry_failed_write();
             if ctx.monotonic >= saved_at + saving::PEER_ENTRIES_INTERVAL && self.0.save_entries_of_peers() {
@@ -311,7 +302,7 @@ impl Alertmanager {
     /// Shuts down: stops acquiring leases, transfers those that are not in use, and waits for notifications in flight.
     pub async fn finish(&self) {
         self.0.ends.store(true, Ordering::Relaxed);
-        let commands = self.0.dispatcher.lock().tick(&self.context());
+        let (commands, _) = self.0.tick();
         self.0.carry_out(commands);
         self.0.wake.notify_one();
         self.0.tasks.close();
@@ -344,6 +335,15 @@ impl Shared {
         context(&*self.peers, &*self.clock, is_passive)
     }
 
+    /// Returns the commands of one tick, and the time until the next.
+    fn tick(&self) -> (Vec<Command>, Duration) {
+        let mut dispatcher = self.dispatcher.lock();
+        let ctx = self.context();
+        let alerts = if dispatcher.wake_after(&ctx).is_zero() { dispatcher.size() } else { 0 };
+        let commands = visiting(alerts, || dispatcher.tick(&ctx));
+        (commands, dispatcher.wake_after(&ctx))
+    }
+
     fn carry_out(self: &Arc<Self>, commands: Vec<Command>) {
         for command in commands {
             match command {
@@ -367,7 +367,7 @@ impl Shared {
     async fn save_for(self: Arc<Self>, key: LogKey) {
         // A full disk does not hold back notifications. At worst, one is repeated after a restart.
         let _ = self.save().await;
-        let commands = self.dispatcher.lock().saved(&key, &self.context());
+        let commands = self.dispatcher.in_turn(|it| it.lock().saved(&key, &self.context())).await;
         self.carry_out(commands);
     }
 }

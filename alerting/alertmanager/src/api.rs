@@ -18,5 +18,6 @@ pub use filter::AlertFilter;
 pub use group::GettableGroup;
 pub use receiver::{GettableReceiver, receivers};
 pub use silence::{GettableSilence, SilenceFilter, silence, silences};
-pub use snapshot::{Snapshot, Sources};
+pub use snapshot::Snapshot;
+pub(crate) use snapshot::{Firing, Sources};
 pub use status::{State, Status};

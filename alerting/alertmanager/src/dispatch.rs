@@ -15,6 +15,7 @@ mod pipeline;
 mod record;
 mod reload;
 mod settling;
+mod steps;
 mod unevaluated;
 
 #[cfg(test)]
@@ -35,10 +36,11 @@ use crate::deliver::NodeId;
 use crate::deliver::lease::{Event, LeaseContext};
 use crate::deliver::notification_log::{Log, LogKey};
 use crate::mute::inhibit::Inhibitor;
-use crate::mute::silence::Silences;
+use crate::mute::silence::Silencer;
 
 pub use active_config::{ActiveConfig, IntegrationRef};
 use group::AggregationGroup;
+pub(crate) use group::Progress;
 pub use incoming::PostResult;
 pub use log_key::{GroupId, LogKeyParts};
 pub use notifications::{GroupNotifications, ReceiverNotifications, ShownAlert};
@@ -47,6 +49,7 @@ pub use pipeline::Attempt;
 use pipeline::Pipeline;
 pub use record::Record;
 use settling::Settling;
+pub(crate) use steps::{ALERT_WORK, STEP_WORK};
 use unevaluated::RuleGroupHealth;
 pub use unevaluated::StaleRules;
 
@@ -106,7 +109,7 @@ pub struct Dispatcher {
     options: Options,
     active_config: Arc<ActiveConfig>,
     alerts: Store,
-    silences: Silences,
+    silencer: Silencer,
     inhibitor: Inhibitor,
     log: Log,
     groups: BTreeMap<GroupId, AggregationGroup>,
@@ -150,7 +153,7 @@ impl Dispatcher {
             run: ctx.now,
             alerts: Store::new(options.alerts),
             options,
-            silences: Silences::default(),
+            silencer: Silencer::default(),
             inhibitor: Inhibitor::new(active_config.config.inhibit_rules.clone()),
             active_config,
             log: Log::default(),
@@ -177,7 +180,7 @@ impl Dispatcher {
     /// Creates a dispatcher with the same configuration and silences, and no other state.
     pub(crate) fn without_alerts(&self, ctx: &Context) -> Self {
         let empty = Self::new(self.me, self.options.clone(), self.active_config.clone(), Vec::new(), ctx);
-        Self { silences: self.silences.clone(), ..empty }
+        Self { silencer: self.silencer.silences().into(), ..empty }
     }
 
     pub fn active_config(&self) -> &Arc<ActiveConfig> {
@@ -196,8 +199,8 @@ impl Dispatcher {
         self.alerts.set_limits(limits);
     }
 
-    pub fn silences(&self) -> &Silences {
-        &self.silences
+    pub fn silencer(&self) -> &Silencer {
+        &self.silencer
     }
 
     pub fn inhibitor(&self) -> &Inhibitor {
@@ -214,13 +217,18 @@ impl Dispatcher {
         self.groups.len()
     }
 
+    /// Returns roughly how many alerts, groups and silences a pass over the whole state visits.
+    pub(crate) fn size(&self) -> usize {
+        self.routed.len() + self.groups.len() + self.silencer.silences().iter().len()
+    }
+
     pub fn log(&self) -> &Log {
         &self.log
     }
 
     /// Returns the silences for modification. The caller keeps them in sync with the cluster's silences.
-    pub fn silences_mut(&mut self) -> &mut Silences {
-        &mut self.silences
+    pub fn silencer_mut(&mut self) -> &mut Silencer {
+        &mut self.silencer
     }
 
     /// Applies a new configuration. Attempts in flight finish with the old one, and groups that remain keep their flush
@@ -259,8 +267,8 @@ impl Dispatcher {
         self.timers.retain(|(_, key)| pipelines.contains_key(key));
     }
 
-    /// Runs the flushes, lease timers and announcements that are due. Must be called after the delay from
-    /// [`Self::wake_after`], and whenever the context changes.
+    /// Runs the lease timers and announcements that are due, and one step of the due flushes. Must be called after the
+    /// delay from [`Self::wake_after`], and whenever the context changes.
     pub fn tick(&mut self, ctx: &Context) -> Vec<Command> {
         let mut commands = Vec::new();
         self.gossip(ctx, &mut commands);
@@ -270,14 +278,10 @@ impl Dispatcher {
             self.schedule_all();
         }
         self.last_now = ctx.now;
+        self.silencer.release_patterns(ctx.now);
 
         if self.acquires_leases(ctx) {
-            while let Some((at, id)) = self.flushes.first().cloned()
-                && at <= ctx.now
-            {
-                self.flushes.remove(&(at, id.clone()));
-                self.flush(&id, ctx, &mut commands);
-            }
+            self.flush_due(ctx, &mut commands);
         }
 
         for key in self.due_leases(ctx) {
@@ -328,6 +332,7 @@ impl Dispatcher {
         self.log.forget_outdated(ctx.now, self.options.retention_ms, is_configured);
         let alerts = &self.alerts;
         self.inhibitor.retain(as_of, |labels| alerts.get(labels, as_of).is_some());
+        self.silencer.retain(|labels| alerts.get(labels, as_of).is_some());
         self.routed.retain(|labels, _| alerts.get(labels, as_of).is_some());
         self.routed.shrink_to(2 * self.routed.len());
     }

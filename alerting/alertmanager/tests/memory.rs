@@ -13,6 +13,7 @@ use pharos_alertmanager::alerts::merge::PostedAlert;
 use pharos_alertmanager::config::Config;
 use pharos_alertmanager::dispatch::{ActiveConfig, Command, Context, Dispatcher, Options};
 use pharos_alertmanager::matcher::Grammar;
+use pharos_alertmanager::mute::silence::Silence;
 use pharos_alertmanager::send::SendResult;
 
 const ALERTS: usize = 20_000;
@@ -23,6 +24,8 @@ const CONFIG: &str = "
 route: {receiver: team, group_by: [group], group_wait: 10s}
 receivers: [{name: team, webhook_configs: [{url: 'http://localhost'}]}]
 ";
+const SILENCE: &str = r#"{"version": 1, "matchers": [{"name": "job", "op": "!=", "value": "node"}],
+    "starts_at_ms": 0, "ends_at_ms": 9000000, "updated_at_ms": 0, "created_by": "", "comment": ""}"#;
 
 struct Counting;
 
@@ -90,6 +93,9 @@ fn notify(dispatcher: &mut Dispatcher, second: i64) -> usize {
     let ctx = context(second);
     let mut notified = 0;
     let mut commands = dispatcher.tick(&ctx);
+    while dispatcher.wake_after(&ctx).is_zero() {
+        commands.extend(dispatcher.tick(&ctx));
+    }
     while let Some(command) = commands.pop() {
         commands.extend(match command {
             Command::Attempt(key) => {
@@ -115,6 +121,8 @@ fn an_alert_takes_little_more_than_its_texts() {
     let active_config = ActiveConfig::new(Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap(), 1);
     let before = BYTES.load(Ordering::Relaxed);
     let mut dispatcher = Dispatcher::new(1, options.clone(), active_config.clone(), Vec::new(), &context(1000));
+    // Each alert remembers that it has been compared with this silence.
+    dispatcher.silencer_mut().put(Silence::from_stored("1", SILENCE).unwrap());
     post(&mut dispatcher, 1000);
     assert_eq!(notify(&mut dispatcher, 1100), ALERTS);
     post(&mut dispatcher, 1200);

@@ -325,7 +325,7 @@ async fn follow_silences((node, instance): (Arc<Node>, AlertmanagerInstance)) {
     let mut texts = node.meta().silences();
     loop {
         texts.mark_unchanged();
-        instance.clone().reload_silences(node.clock().now_ms()).await;
+        instance.clone().reload_silences().await;
         if texts.changed().await.is_err() {
             return;
         }

@@ -99,10 +99,10 @@ impl Host {
         let _applying = self.applying.lock();
         let node = &self.context.node;
         let external_url = self.context.external_url.clone();
-        if let Some(AlertmanagerInstance { alertmanager, .. }) = self.instance() {
+        if let Some(AlertmanagerInstance { alertmanager, loaded_silences, .. }) = self.instance() {
             alertmanager.apply(config, version, senders);
             if let Some((instance, _)) = &mut *self.running.lock() {
-                *instance = AlertmanagerInstance { alertmanager, silences, templates, external_url };
+                *instance = AlertmanagerInstance { alertmanager, silences, loaded_silences, templates, external_url };
             }
             return Ok(());
         }
@@ -111,10 +111,11 @@ impl Host {
         let peers = node.alertmanager_peers(self.tenant.clone());
         let alertmanager =
             Alertmanager::open(node.id().0, dir, self.settings(), config, senders, peers, node.clock().clone())?;
-        let instance = AlertmanagerInstance { alertmanager, silences, templates, external_url };
+        let loaded_silences = Arc::default();
+        let instance = AlertmanagerInstance { alertmanager, silences, loaded_silences, templates, external_url };
 
         // The first flush would otherwise send notifications for silenced alerts.
-        instance.load_silences(node.clock().now_ms());
+        instance.load_silences();
         before_start(&instance);
 
         let tasks = Tasks::new(node.supervisor().clone());

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use pharos_alertmanager::mute::silence::{
-    PostedSilence, Silence, SilenceChange, SilenceError, SilenceLimits, Silences, mutes_everything, pattern_bytes,
+    PostedSilence, Silence, SilenceChange, SilenceError, SilenceLimits, Silences, compile_patterns, mutes_everything,
+    pattern_bytes,
 };
 use pharos_cluster::meta::{
     self, MetaClient, MetaError, SILENCE_BYTES_MAX, SILENCE_WRITES_MAX, SilenceWrite, TenantChange,
@@ -84,6 +85,17 @@ impl ClusterSilences {
         self.judge(|silences, _| look(silences))
     }
 
+    /// Returns the silences that differ from those of `seen`, by id, and advances `seen`. A deleted one is `None`. Their
+    /// patterns are compiled, which may take long.
+    pub(super) fn changes_since(&self, seen: &mut Arc<meta::Silences>) -> Vec<(String, Option<Silence>)> {
+        let changes: Vec<_> = self.judge(|silences, texts| {
+            let before = std::mem::replace(seen, texts.clone());
+            texts.changed_since(&before).into_iter().map(|id| (id.to_owned(), silences.get(id).cloned())).collect()
+        });
+        compile_patterns(changes.iter().filter_map(|(_, silence)| silence.as_ref()), self.clock.now_ms());
+        changes
+    }
+
     /// Creates or updates a silence. Returns its id, which may differ from the id of the silence that was to be
     /// updated.
     pub async fn post(&self, posted: PostedSilence) -> Result<String, WriteError> {
@@ -133,7 +145,7 @@ impl ClusterSilences {
     /// An operator's import may exceed the limit on the number of silences, but a tenant's may not.
     fn check_imported_count(&self, known: &Silences, imported: &[Silence]) -> Result<(), SilenceError> {
         let added = imported.iter().filter(|silence| known.get(&silence.id).is_none()).count();
-        let silences = known.iter().count() + added;
+        let silences = known.iter().len() + added;
         let limit = self.limits.silences;
         if self.tenant.is_some() && added > 0 && (1..silences).contains(&limit) {
             return Err(SilenceError::TooMany { silences, limit });
@@ -200,7 +212,7 @@ impl ClusterSilences {
         configs.tenants.get(tenant.as_str()).map(|config| config.silences.clone()).unwrap_or_default()
     }
 
-    fn judge<T>(&self, look: impl FnOnce(&Silences, &meta::Silences) -> T) -> T {
+    fn judge<T>(&self, look: impl FnOnce(&Silences, &Arc<meta::Silences>) -> T) -> T {
         let mut copy = self.copy.lock();
         let texts = self.stored();
         let (follower, silences) = &mut *copy;
@@ -225,10 +237,11 @@ impl Follower {
             return;
         }
 
-        for (id, _) in self.read.iter().filter(|(id, _)| now.get(id).is_none()) {
-            silences.remove(id);
-        }
-        for (id, text) in now.iter().filter(|(id, text)| self.read.get(id) != Some(text)) {
+        for id in now.changed_since(&self.read) {
+            let Some(text) = now.get(id) else {
+                silences.remove(id);
+                continue;
+            };
             match Silence::from_stored(id, &text.content) {
                 Ok(silence) => silences.put(silence),
                 Err(error) => {

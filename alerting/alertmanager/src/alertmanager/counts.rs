@@ -25,18 +25,14 @@ pub struct Counts {
 impl Alertmanager {
     pub fn counts(&self) -> Counts {
         let is_log_unwritable = self.0.write_failure.lock().is_some();
+        let [active, suppressed] = self.count_muted();
+        let alerts = BTreeMap::from([("active", active), ("suppressed", suppressed), ("unprocessed", 0)]);
         self.inspect(|view| {
             let dispatcher = view.dispatcher;
             let as_of = view.ctx.as_of();
 
-            let mut alerts = BTreeMap::from([("active", 0), ("suppressed", 0), ("unprocessed", 0)]);
-            for alert in dispatcher.alerts().iter(as_of).filter(|alert| alert.fires(as_of)) {
-                let is_muted = dispatcher.mutes(&alert.labels, as_of);
-                *alerts.entry(if is_muted { "suppressed" } else { "active" }).or_default() += 1;
-            }
-
             let mut silences = BTreeMap::from([("active", 0), ("pending", 0), ("expired", 0)]);
-            for silence in dispatcher.silences().iter() {
+            for silence in dispatcher.silencer().silences().iter() {
                 let state = match silence.state(as_of.now) {
                     SilenceState::Active => "active",
                     SilenceState::Pending => "pending",

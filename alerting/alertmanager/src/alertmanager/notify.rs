@@ -8,6 +8,7 @@ use futures::future::join_all;
 use pharos_alerting::notifier::{AlertBatch, Notifier};
 use pharos_model::TimestampMs;
 
+use super::lock::visiting;
 use super::{Alertmanager, Peers};
 use crate::alerts::labels::{AlertLabels, Origins};
 use crate::alerts::merge::PostedAlert;
@@ -70,13 +71,12 @@ impl Notifier for Alertmanager {
         let ctx = self.0.context();
         let is_recorded = self.0.observer.as_ref().is_some_and(|observer| observer.needs_rule_labels());
         let origins = if is_recorded { Origins::Kept } else { Origins::Dropped };
-        let alerts = self.0.alert_labels.read().convert(&batch, ctx.now.max(batch.slot), origins);
         let as_of = AsOfEvaluation { record: batch.record, slot: batch.slot };
-        let commands = {
-            let mut dispatcher = self.0.dispatcher.lock();
+        let commands = visiting(batch.alerts.len(), || {
+            let alerts = self.0.alert_labels.read().convert(&batch, ctx.now.max(batch.slot), origins);
             let apply = if batch.is_newest { Dispatcher::evaluated } else { Dispatcher::repeated };
-            apply(&mut dispatcher, &batch.group, as_of, alerts, &ctx)
-        };
+            apply(&mut self.0.dispatcher.lock(), &batch.group, as_of, alerts, &ctx)
+        });
         self.0.carry_out(commands);
         self.0.wake.notify_one();
     }

@@ -53,12 +53,7 @@ impl Shared {
         }
 
         loop {
-            let (records, all) = {
-                let mut dispatcher = self.dispatcher.lock();
-                let records = dispatcher.unsaved();
-                let all = journal.is_outgrown().then(|| dispatcher.records());
-                (records, all)
-            };
+            let (records, all) = self.dispatcher.work(|it| (it.unsaved(), journal.is_outgrown().then(|| it.records())));
 
             let Err(error) = journal.write(records, all).await else {
                 if self.write_failure.lock().take().is_some() {

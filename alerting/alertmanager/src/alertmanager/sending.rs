@@ -10,7 +10,7 @@ use tracing::warn;
 use super::{Senders, Shared};
 use crate::deliver::lease::ATTEMPT_MAX;
 use crate::deliver::notification_log::LogKey;
-use crate::dispatch::Attempt;
+use crate::dispatch::{Attempt, Command, Dispatcher, Progress};
 use crate::send::{FailureReason, SendResult, Sender};
 
 /// Maximum number of notifications that one integration sends concurrently. Further notifications wait.
@@ -31,7 +31,7 @@ pub(super) struct Receiver {
 }
 
 /// A notification that failed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct FailedNotification {
     /// The idempotency key, which identifies the flush.
     flush: String,
@@ -49,14 +49,14 @@ pub(super) fn receivers(senders: Senders) -> BTreeMap<String, Vec<Receiver>> {
 
 impl Shared {
     pub(super) async fn attempt(self: Arc<Self>, key: LogKey) {
-        let receiver = self.receiver(&key);
+        let receiver = self.receiver(&key).await;
         // Wait for a permit first, so that the content is decided just before it is sent.
         let _permit = match &receiver {
             Some(receiver) => receiver.permits.clone().acquire_owned().await.ok(),
             None => None,
         };
 
-        let (commands, attempt) = self.dispatcher.lock().begin(&key, &self.context());
+        let (commands, attempt) = self.begin(&key).await;
         self.carry_out(commands);
         let Some(attempt) = attempt else { return };
 
@@ -73,9 +73,25 @@ impl Shared {
             observer.attempted(&attempt, send_result.failure().is_none());
         }
 
-        let commands = self.dispatcher.lock().attempted(&key, send_result, fastrand::f64(), &self.context());
+        let attempted = |it: &mut Dispatcher| it.attempted(&key, send_result, fastrand::f64(), &self.context());
+        let commands = self.dispatcher.in_turn(|it| it.work(attempted)).await;
         self.carry_out(commands);
         self.wake.notify_one();
+    }
+
+    /// Begins an attempt, once the alerts and silences that have arrived since the flush have been compared.
+    async fn begin(&self, key: &LogKey) -> (Vec<Command>, Option<Attempt>) {
+        let mut progress = Progress::default();
+        loop {
+            let step = |dispatcher: &mut Dispatcher| {
+                let ctx = self.context();
+                dispatcher.prepare(key, &mut progress, &ctx).then(|| dispatcher.begin(key, &ctx))
+            };
+            match self.dispatcher.in_turn(|it| it.work(step)).await {
+                Some(begun) => return begun,
+                None => tokio::task::yield_now().await,
+            }
+        }
     }
 
     /// Counts the first attempt of a flush as a notification. If the notification of an earlier flush was still being
@@ -110,8 +126,8 @@ impl Shared {
             .insert(key.clone(), FailedNotification { flush, is_rejected, reason, message: failure.message.clone() });
     }
 
-    fn receiver(&self, key: &LogKey) -> Option<Receiver> {
-        let (receiver, integration_ref) = self.dispatcher.lock().integration(key)?;
+    async fn receiver(&self, key: &LogKey) -> Option<Receiver> {
+        let (receiver, integration_ref) = self.dispatcher.in_turn(|it| it.lock().integration(key)).await?;
         self.receivers.read().get(&*receiver)?.get(integration_ref.position).cloned()
     }
 }

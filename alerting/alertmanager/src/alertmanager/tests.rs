@@ -7,17 +7,19 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pharos_alerting::notifier::{Alert, AlertBatch, Notifier};
-use pharos_model::{Clock, LabelSet, TimestampMs};
+use pharos_model::{Clock, LabelSet, Matcher, TimestampMs};
 use prometheus::Registry;
 use tokio::time::{Instant, sleep};
 
 use super::{Alertmanager, Peers, Senders, Settings, Shared};
 use crate::alerts::merge::PostedAlert;
 use crate::alerts::store::Limits;
+use crate::api::AlertFilter;
 use crate::config::Config;
 use crate::deliver::NodeId;
-use crate::dispatch::{ActiveConfig, Options};
+use crate::dispatch::{ALERT_WORK, ActiveConfig, Options, STEP_WORK};
 use crate::matcher::Grammar;
+use crate::mute::silence::Silence;
 use crate::send::metrics::Metrics;
 use crate::send::{Message, SendResult, Sender};
 
@@ -344,4 +346,42 @@ async fn a_node_with_a_full_disk_acknowledges_alerts_only_if_a_peer_has_saved_th
             node.finish().await;
         }
     }
+}
+
+#[test]
+fn a_task_that_waits_for_the_dispatcher_stalls_no_other_task() {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let _entered = runtime.enter();
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(1, 1, dir.path(), &Arc::default(), &Inbox::default());
+    let (responds, response) = std::sync::mpsc::channel();
+
+    let busy = node.0.dispatcher.lock();
+    let waiting = node.clone();
+    runtime.spawn(async move {
+        tokio::spawn(async move { responds.send(()) });
+        waiting.posted_bytes()
+    });
+    let responded = response.recv_timeout(Duration::from_secs(60));
+    drop(busy);
+    assert_eq!(responded, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn listings_of_several_steps_have_every_alert() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(1, 1, dir.path(), &Arc::default(), &Inbox::default());
+    let count = STEP_WORK / ALERT_WORK + 1;
+    node.post((0..count).map(|number| posted(&number.to_string())).collect(), false).await;
+    let stored = r#"{"version": 1, "matchers": [{"name": "alertname", "op": "=~", "value": "1.?"}],
+        "starts_at_ms": 0, "ends_at_ms": 9000000000000, "updated_at_ms": 0, "created_by": "", "comment": ""}"#;
+    node.change_silences(|silencer| silencer.put(Silence::from_stored("1", stored).unwrap()));
+
+    let listed = |filter| node.snapshot(&filter, &Arc::default(), &"".into()).alerts(&filter).len();
+    assert_eq!(listed(AlertFilter::default()), count);
+    assert_eq!(listed(AlertFilter { silenced: false, ..AlertFilter::default() }), count - 11);
+    assert_eq!(listed(AlertFilter { matchers: vec![Matcher::equal("alertname", "7")], ..AlertFilter::default() }), 1);
+    assert_eq!((node.counts().alerts["active"], node.counts().alerts["suppressed"]), (count - 11, 11));
+    let groups = node.notifications();
+    assert_eq!((groups.len(), groups.iter().flat_map(|group| &group.muted).count()), (count, 11));
 }

@@ -61,7 +61,7 @@ impl Snapshot {
 
     pub(super) fn status(&self, firing: &Firing, muted_by: &[&str]) -> Status {
         let inhibited_by = firing.inhibited_by();
-        let silenced_by = self.silenced_by(firing);
+        let silenced_by = firing.silenced_by();
         let is_notified = inhibited_by.is_empty() && silenced_by.is_empty() && muted_by.is_empty();
         Status {
             inhibited_by,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use pharos_model::matcher::{MatchOp, Matcher};
+use pharos_model::matcher::{MatchOp, Matcher, all_match};
 use pharos_model::{LabelSet, TimestampMs};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::dispatch::ActiveConfig;
 use crate::matcher::{Grammar, matcher};
 use crate::mute::inhibit::Inhibitor;
-use crate::mute::silence::{Silence, Silences};
+use crate::mute::silence::{Silence, Silencer, Silences};
 use crate::template::fingerprint;
 
 const CONFIG: &str = "
@@ -76,7 +76,7 @@ fn snapshot(matchers: &[Matcher]) -> Snapshot {
     let active_config = ActiveConfig::new(Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap(), 1);
     let as_of = AsOf { now: NOW * 1000, has_quorum: true };
     let mut alerts = Store::default();
-    let mut silences = Silences::default();
+    let mut silences = Silencer::default();
     let mut inhibitor = Inhibitor::new(active_config.config.inhibit_rules.clone());
     for (text, end) in [
         ("alertname=Down job=db severity=page", End::ExpiresAt(1_200_000)),
@@ -89,16 +89,10 @@ fn snapshot(matchers: &[Matcher]) -> Snapshot {
     silences.put(silenced("s2", vec![Matcher::equal("job", "web")], 0, 2000));
     silences.put(silenced("s1", vec![matcher(MatchOp::Regex, "job", "w.*").unwrap()], 0, 2000));
     silences.put(silenced("s0", vec![Matcher::equal("job", "web")], 1500, 2000));
-    let sources = Sources {
-        active_config: &active_config,
-        alerts: &alerts,
-        silences: &silences,
-        inhibitor: &inhibitor,
-        templates: &Arc::default(),
-        external_url: &"http://x".into(),
-        as_of,
-    };
-    Snapshot::take(sources, matchers)
+    let sources =
+        Sources { active_config: &active_config, templates: &Arc::default(), external_url: &"http://x".into(), as_of };
+    let visible = alerts.iter(as_of).filter(|alert| alert.fires(as_of) && all_match(matchers, &alert.labels));
+    Snapshot::new(sources, visible.map(|alert| Firing::new(alert.clone(), &silences, &inhibitor, as_of)).collect())
 }
 
 fn json(gettable: impl serde::Serialize) -> Value {

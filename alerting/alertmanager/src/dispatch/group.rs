@@ -33,6 +33,17 @@ pub(super) struct AggregationGroup {
     /// The flush schedule, or `None` while the group is empty.
     pub schedule: Option<Schedule>,
     pub pipelines: Vec<LogKey>,
+    /// The preparation of the flush that is due.
+    pub progress: Progress,
+}
+
+/// How far the alerts of a group have been compared with the silences.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    pub(super) after: Option<LabelSet>,
+    /// The comparisons of the current pass.
+    pub(super) comparisons: usize,
+    pub(super) passes: usize,
 }
 
 /// The settings that a group takes from its route.
@@ -66,7 +77,7 @@ impl AggregationGroup {
         self.alerts.clear();
     }
 
-    fn next_at(&self) -> Option<i64> {
+    pub(super) fn next_at(&self) -> Option<i64> {
         self.schedule.map(|schedule| schedule.next_at(self.route_options.timing))
     }
 }
@@ -146,6 +157,7 @@ impl Dispatcher {
             always_muted: BTreeSet::new(),
             schedule: None,
             pipelines: Vec::new(),
+            progress: Progress::default(),
         })
     }
 
@@ -349,8 +361,7 @@ impl Dispatcher {
 
     /// Returns whether an alert is silenced or inhibited.
     pub fn mutes(&self, labels: &LabelSet, as_of: AsOf) -> bool {
-        self.silences.silenced_by(labels, as_of.now).next().is_some()
-            || self.inhibitor.inhibited_by(labels, as_of).is_some()
+        self.silencer.mutes(labels, as_of.now) || self.inhibitor.inhibited_by(labels, as_of).is_some()
     }
 }
 

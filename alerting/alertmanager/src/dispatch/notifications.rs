@@ -72,21 +72,22 @@ pub struct MutedAlert {
 }
 
 impl Dispatcher {
-    pub fn notifications(&self, ctx: &Context) -> Vec<GroupNotifications> {
-        self.groups.keys().filter_map(|id| self.group_notifications(id, ctx)).collect()
+    /// Returns each group with the number of its alerts.
+    pub(crate) fn group_sizes(&self) -> Vec<(GroupId, usize)> {
+        self.groups.iter().map(|(id, group)| (id.clone(), group.alerts.len())).collect()
     }
 
-    fn group_notifications(&self, id: &GroupId, ctx: &Context) -> Option<GroupNotifications> {
+    pub(crate) fn group_notifications(&self, id: &GroupId, ctx: &Context) -> Option<GroupNotifications> {
         let group = self.groups.get(id)?;
         let as_of = ctx.as_of();
 
         let firing = group.alerts.iter().filter_map(|labels| self.alerts.get(labels, as_of));
         let muted = firing.filter(|alert| alert.fires(as_of)).map(|alert| {
-            let silences = self.silences.silenced_by(&alert.labels, as_of.now);
+            let silences = self.silencer.silenced_by(&alert.labels, as_of.now);
             let source = self.inhibitor.inhibited_by(&alert.labels, as_of);
             MutedAlert {
                 labels: labels(&alert.labels),
-                silenced_by: silences.map(|silence| silence.id.clone()).collect(),
+                silenced_by: silences.iter().map(|silence| silence.id.clone()).collect(),
                 inhibited_by: source.map(|(source, _)| labels(&source.labels)),
             }
         });

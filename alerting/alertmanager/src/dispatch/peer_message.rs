@@ -209,6 +209,21 @@ impl Dispatcher {
         commands
     }
 
+    /// Returns roughly how many alerts [`Self::receive`] visits for a message.
+    pub(crate) fn alerts_for(&self, message: &PeerMessage) -> usize {
+        match message {
+            PeerMessage::Lease { entry, .. } => entry.as_ref().map_or(0, |entry| entry.notified.len()),
+            PeerMessage::Begun { entry, .. } => entry.notified.len(),
+            PeerMessage::Changes(Changes { entries, alerts, .. }) => {
+                alerts.len() + entries.iter().map(|row| 1 + row.entry.notified.len()).sum::<usize>()
+            }
+            PeerMessage::Posted(alerts) => alerts.len(),
+            PeerMessage::Rules { alerts, .. } => alerts.len(),
+            PeerMessage::Unchanged { group, .. } => self.alerts.rule_group(group).map_or(0, |it| it.alerts.len()),
+            PeerMessage::Newest(_) | PeerMessage::Fetch(_) | PeerMessage::FetchRules { .. } => 0,
+        }
+    }
+
     pub(super) fn newest(&self) -> Read {
         Read { run: self.run, log: self.log.newest(), alerts: self.alerts.newest_change() }
     }

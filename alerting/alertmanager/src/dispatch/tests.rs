@@ -5,6 +5,7 @@ mod json;
 mod routes;
 mod several;
 mod stale;
+mod steps;
 mod without_quorum;
 
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use crate::alerts::store::{AsOfEvaluation, Limits};
 use crate::alerts::{Alert, End};
 use crate::config::Config;
 use crate::matcher::Grammar;
-use crate::mute::silence::{Silence, Silences};
+use crate::mute::silence::Silence;
 use crate::send::{Failure, FailureReason, SendResult};
 
 const CONFIG: &str = r#"
@@ -296,8 +297,7 @@ fn a_receiver_that_is_removed_or_moved_while_it_believes_that_alerts_fire_is_nam
 #[test]
 fn silenced_and_inhibited_alerts_are_not_sent() {
     let mut node = SingleNode::new();
-    let mut silences = Silences::default();
-    silences.put(Silence {
+    node.dispatcher.silencer_mut().put(Silence {
         id: "1".to_owned(),
         matchers: vec![Matcher::equal("job", "quiet")],
         starts_at: 0,
@@ -307,7 +307,6 @@ fn silenced_and_inhibited_alerts_are_not_sent() {
         comment: String::new(),
         annotations: BTreeMap::new(),
     });
-    *node.dispatcher.silences_mut() = silences;
     node.post("alertname=A job=quiet team=db", 1000);
     node.post("alertname=B job=x severity=page team=db", 1000);
     node.post("alertname=C job=x severity=info team=db", 1000);

@@ -4,19 +4,20 @@
 //! validate a request and compute its result. The caller writes the result to the metadata, from where it reaches each
 //! node through [`Silences::put`].
 
-mod index;
 mod patterns;
+mod silencer;
 mod stored;
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use pharos_model::labels::quote;
 use pharos_model::matcher::all_match;
-use pharos_model::{LabelSet, MatchOp, Matcher, TimestampMs};
+use pharos_model::{MatchOp, Matcher, TimestampMs};
 
-pub use self::index::Index;
-pub use self::patterns::pattern_bytes;
+use self::patterns::PatternSizes;
+pub use self::patterns::{compile_patterns, pattern_bytes};
+pub use self::silencer::Silencer;
 pub use self::stored::StoredError;
 use crate::alerts::{Alert, AsOf};
 
@@ -118,8 +119,8 @@ pub struct SilenceChange {
 #[derive(Clone, Debug, Default)]
 pub struct Silences {
     by_id: BTreeMap<String, Arc<Silence>>,
-    /// Built on first use after a change.
-    index: OnceLock<Arc<Index>>,
+    by_end: BTreeSet<(TimestampMs, String)>,
+    pattern_sizes: PatternSizes,
     limits: SilenceLimits,
 }
 
@@ -165,38 +166,32 @@ impl Silences {
 
     /// Applies a silence that was written to the metadata.
     pub fn put(&mut self, silence: Silence) {
+        self.remove(&silence.id);
+        self.by_end.insert((silence.ends_at, silence.id.clone()));
+        self.pattern_sizes.add(&silence);
         self.by_id.insert(silence.id.clone(), Arc::new(silence));
-        self.index.take();
     }
 
     pub fn remove(&mut self, id: &str) {
-        self.by_id.remove(id);
-        self.index.take();
+        let Some(silence) = self.by_id.remove(id) else { return };
+        let key = (silence.ends_at, silence.id.clone());
+        self.by_end.remove(&key);
+        self.pattern_sizes.remove(&key);
     }
 
     pub fn get(&self, id: &str) -> Option<&Silence> {
         self.by_id.get(id).map(Arc::as_ref)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Silence> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Silence> {
         self.by_id.values().map(Arc::as_ref)
     }
 
     /// Returns the expired silences that are past the retention and should be deleted.
     pub fn outdated(&self, now: TimestampMs) -> impl Iterator<Item = &Silence> {
-        let is_over = move |silence: &&Silence| silence.state(now) == SilenceState::Expired;
-        self.iter()
-            .filter(is_over)
-            .filter(move |silence| now.saturating_sub(silence.ends_at) > self.limits.retention_ms)
-    }
-
-    /// Returns the active silences that match `labels`.
-    pub fn silenced_by(&self, labels: &LabelSet, now: TimestampMs) -> impl Iterator<Item = &Silence> {
-        self.index().silenced_by(labels, now).into_iter()
-    }
-
-    pub fn index(&self) -> &Arc<Index> {
-        self.index.get_or_init(|| Arc::new(Index::new(self.by_id.values())))
+        let outdated =
+            self.by_end.iter().take_while(move |(end, _)| now.saturating_sub(*end) > self.limits.retention_ms);
+        outdated.filter_map(|(_, id)| self.get(id))
     }
 
     fn check_size(&self, silence: &Silence) -> Result<(), SilenceError> {

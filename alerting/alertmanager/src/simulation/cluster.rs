@@ -18,7 +18,7 @@ use crate::alerts::Alert;
 use crate::deliver::NodeId;
 use crate::deliver::notification_log::LogKey;
 use crate::dispatch::{ActiveConfig, Command, Context, PeerMessage, Record};
-use crate::mute::silence::{Silence, Silences};
+use crate::mute::silence::{Silence, Silencer};
 use crate::send::SendResult;
 
 const STEP: Ms = 250;
@@ -288,7 +288,7 @@ impl Cluster {
 
     fn spread_silences(&mut self) {
         let silences = || {
-            let mut silences = Silences::default();
+            let mut silences = Silencer::default();
             for (alert, spans) in self.silenced.iter().enumerate() {
                 let until = |until| if self.fault == Some(Fault::EndOfSilenceMissed) { Ms::MAX } else { until };
                 spans.last().into_iter().for_each(|(from, to)| silences.put(silence(alert, *from, until(*to))));
@@ -298,7 +298,7 @@ impl Cluster {
         };
         let all: Vec<_> = self.nodes.keys().map(|_| silences()).collect();
         for (node, silences) in self.nodes.values_mut().zip(all) {
-            *node.dispatcher.silences_mut() = silences;
+            *node.dispatcher.silencer_mut() = silences;
         }
     }
 

@@ -113,6 +113,29 @@ async fn changes_at_the_same_time_all_count() {
     node.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_silences_that_have_changed_are_passed_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = open(dir.path()).await;
+    let clock = Arc::new(ManualClock::at(NOW_MS));
+    let limits = SilenceLimits { retention_ms: HOUR_MS, ..SilenceLimits::default() };
+    let silences = ClusterSilences::new(node.meta().clone(), clock.clone(), limits);
+    let mut seen = Arc::default();
+    let mut changes = || {
+        let changes = silences.changes_since(&mut seen).into_iter();
+        changes.map(|(id, silence)| (id, silence.map(|silence| silence.comment))).collect::<BTreeMap<_, _>>()
+    };
+    let lasting = |comment| PostedSilence { ends_at: NOW_MS + 9 * HOUR_MS, ..posted(None, comment) };
+
+    let one = silences.post(posted(None, "one")).await.unwrap();
+    silences.post(lasting("two")).await.unwrap();
+    assert_eq!([changes().len(), changes().len()], [2, 0]);
+    clock.advance(Duration::from_secs(3 * 60 * 60));
+    let three = silences.post(lasting("three")).await.unwrap();
+    assert_eq!(changes(), BTreeMap::from([(one, None), (three, Some("three".to_owned()))]));
+    node.shutdown().await;
+}
+
 /// Returns a silence from another Alertmanager that was last updated an hour ago.
 fn other(at: u8, ends_at: i64) -> Silence {
     Silence {

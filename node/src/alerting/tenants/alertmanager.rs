@@ -83,7 +83,7 @@ impl Service for TenantAlertmanager {
             }
             if let Some(instance) = self.instance() {
                 self.configure(&instance.alertmanager, &config, &objects, &source.1);
-                instance.reload_silences(self.host.context.node.clock().now_ms()).await;
+                instance.reload_silences().await;
             }
 
             *self.built_from.lock() = Some(source);

@@ -14,10 +14,11 @@ use pharos_alertmanager::alerts::store::LimitReached;
 use pharos_alertmanager::api::{AlertFilter, Snapshot};
 use pharos_alertmanager::matcher::Grammar;
 use pharos_memory::Account;
+use pharos_model::TenantId;
 use pharos_model::labels::quote;
-use pharos_model::{MatchOp, TenantId};
 use pharos_node::{AlertmanagerInstance, App};
 use pharos_query::QueryError;
+use pharos_replica::off_thread;
 use serde::Serialize;
 use serde::de::MapAccess;
 use tracing::warn;
@@ -38,8 +39,6 @@ use crate::error::ApiError;
 const ALERTS_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of invalid alerts that an error lists.
 const REASONS_MAX: usize = 100;
-/// Maximum number of a filter's matchers that are applied while the alerts are locked.
-const LOCKED_MATCHERS_MAX: usize = 8;
 
 pub(super) async fn alerts(
     State(app): State<Arc<App>>,
@@ -70,17 +69,12 @@ async fn list<T: Serialize + 'static>(
 ) -> Result<Response, Rejection> {
     let (choice, _patterns) =
         parse_params(app, params, |app, params| choice::of_alerts(params, app.flags.alertmanager.grammar)).await?;
-    let quick = choice.matchers.iter().filter(|matcher| matcher.op == MatchOp::Equal).take(LOCKED_MATCHERS_MAX);
-    let quick: Vec<_> = quick.cloned().collect();
 
     let work = |memory: Arc<Account>| {
         let choice = choice.clone();
-        let snapshot = instance.snapshot(&quick);
+        let instance = instance.clone();
         async move {
-            let json = tokio::task::spawn_blocking(move || {
-                serde_json::to_vec(&see(&snapshot.matching(&choice.matchers), &choice))
-            });
-            let json = json.await.map_err(|error| QueryError::Internal(error.to_string()))?;
+            let json = off_thread(move || serde_json::to_vec(&see(&instance.snapshot(&choice), &choice))).await;
             let json = json.map_err(|error| QueryError::Internal(error.to_string()))?;
             memory.try_grow(json.len())?;
             Ok(json)

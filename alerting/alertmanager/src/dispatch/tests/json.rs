@@ -17,7 +17,9 @@ fn the_api_keeps_the_names_of_notifications() {
     let mut alone = SingleNode::new();
     alone.post("alertname=Down team=db", 600);
     alone.notified_until(10);
-    let groups = serde_json::to_value(alone.dispatcher.notifications(&context(alone.now))).unwrap();
+    let shown = |(id, _)| alone.dispatcher.group_notifications(&id, &context(alone.now));
+    let groups: Vec<_> = alone.dispatcher.group_sizes().into_iter().filter_map(shown).collect();
+    let groups = serde_json::to_value(groups).unwrap();
     let notified = json!([{ "labels": { "alertname": "Down", "team": "db" }, "annotations": {}, "startsAt": "1970-01-01T00:00:00.000Z" }]);
     let receiver = json!({
         "receiver": "db", "integration": "webhook[0]", "state": "idle", "lastChange": "1970-01-01T00:00:10.000Z", "told": notified,

@@ -368,7 +368,7 @@ fn a_repeat_does_not_come_early_where_a_node_has_known_its_group_for_less_time()
             for node in started {
                 let ctx = nodes.context(node);
                 nodes.nodes[node] = Dispatcher::new(node as u64, options(), active_config(&text), Vec::new(), &ctx);
-                nodes.nodes[node].silences_mut().put(silence());
+                nodes.nodes[node].silencer_mut().put(silence());
             }
             if nodes.now >= 20 && nodes.now % 20 == 0 {
                 nodes.post(usize::from(late == 0), 20, nodes.now + 80);

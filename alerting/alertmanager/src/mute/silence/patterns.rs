@@ -3,6 +3,7 @@
 //! The limits are checked before a silence is written, never when it is loaded, so every stored silence takes effect.
 //! A pattern is compiled only while its silence has not expired.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pharos_model::regex::DeferredRegex;
@@ -18,6 +19,51 @@ const ALL_PATTERN_BYTES_MAX: usize = 128 << 20;
 /// Returns the estimated size of the matchers' patterns once they are compiled.
 pub fn pattern_bytes(matchers: &[Matcher]) -> usize {
     matchers.iter().filter_map(Matcher::deferred_regex).map(DeferredRegex::bytes).fold(0, usize::saturating_add)
+}
+
+/// Compiles the patterns of the silences that have not expired, so that matching an alert does not have to. Stored
+/// silences that exceed the limits are left to be compiled when an alert needs them.
+pub fn compile_patterns<'a>(silences: impl Iterator<Item = &'a Silence>, now: TimestampMs) {
+    let mut left = ALL_PATTERN_BYTES_MAX;
+    for silence in silences {
+        let bytes = silence.pattern_bytes_at(now);
+        if (1..=PATTERN_BYTES_MAX.min(left)).contains(&bytes) {
+            left -= bytes;
+            for pattern in silence.matchers.iter().filter_map(Matcher::deferred_regex) {
+                pattern.get();
+            }
+        }
+    }
+}
+
+/// The sizes of the patterns that have not been released, by the end and the id of their silence.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PatternSizes {
+    by_end: BTreeMap<(TimestampMs, String), usize>,
+    total: usize,
+}
+
+impl PatternSizes {
+    pub(super) fn add(&mut self, silence: &Silence) {
+        // The cap keeps the total from overflowing.
+        let bytes = silence.pattern_bytes_at(silence.ends_at).min(ALL_PATTERN_BYTES_MAX);
+        if bytes > 0 {
+            self.by_end.insert((silence.ends_at, silence.id.clone()), bytes);
+            self.total += bytes;
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &(TimestampMs, String)) {
+        self.total -= self.by_end.remove(key).unwrap_or(0);
+    }
+
+    fn expired(&self, now: TimestampMs) -> impl Iterator<Item = (&(TimestampMs, String), &usize)> {
+        self.by_end.range(..(now, String::new()))
+    }
+
+    fn total_at(&self, now: TimestampMs) -> usize {
+        self.total - self.expired(now).map(|(_, bytes)| bytes).sum::<usize>()
+    }
 }
 
 impl Silence {
@@ -52,33 +98,18 @@ impl Silences {
         if added <= freed {
             return Ok(());
         }
-        let all = self.iter().map(|silence| silence.pattern_bytes_at(now)).fold(added - freed, usize::saturating_add);
+        let all = self.pattern_sizes.total_at(now).saturating_add(added - freed);
         let limit = ALL_PATTERN_BYTES_MAX;
         if all > limit { Err(SilenceError::AllPatternsTooLarge { limit }) } else { Ok(()) }
     }
 
-    /// Compiles the patterns of the silences that have not expired, so that matching an alert does not have to. Stored
-    /// silences that exceed the limits are left to be compiled when an alert needs them.
-    pub fn compile_patterns(&self, now: TimestampMs) {
-        let mut left = ALL_PATTERN_BYTES_MAX;
-        for silence in self.iter() {
-            let bytes = silence.pattern_bytes_at(now);
-            if (1..=PATTERN_BYTES_MAX.min(left)).contains(&bytes) {
-                left -= bytes;
-                for pattern in silence.matchers.iter().filter_map(Matcher::deferred_regex) {
-                    pattern.get();
-                }
-            }
-        }
-    }
-
     /// Frees the compiled patterns of the silences that have expired.
     pub fn release_patterns(&mut self, now: TimestampMs) {
-        for silence in self.by_id.values_mut().filter(|silence| silence.state(now) == SilenceState::Expired) {
-            if silence.matchers.iter().filter_map(Matcher::deferred_regex).any(DeferredRegex::is_compiled) {
-                Arc::make_mut(silence).matchers.iter_mut().for_each(Matcher::release_regex);
-                self.index.take();
-            }
+        let expired: Vec<_> = self.pattern_sizes.expired(now).map(|(key, _)| key.clone()).collect();
+        for key in expired {
+            self.pattern_sizes.remove(&key);
+            let silence = self.by_id.get_mut(&key.1).expect("a size is removed with its silence");
+            Arc::make_mut(silence).matchers.iter_mut().for_each(Matcher::release_regex);
         }
     }
 }

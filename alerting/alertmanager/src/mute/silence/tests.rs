@@ -1,5 +1,7 @@
 //! Tests of creating and updating silences. Times are in seconds.
 
+use pharos_model::LabelSet;
+
 use super::*;
 use crate::alerts::End;
 
@@ -27,6 +29,10 @@ fn post(silences: &mut Silences, posted: PostedSilence, second: i64, new_id: &st
     id
 }
 
+fn silenced_by(silences: &Silences, labels: &LabelSet, now: TimestampMs) -> Vec<String> {
+    Silencer::from(silences).silenced_by(labels, now).iter().map(|silence| silence.id.clone()).collect()
+}
+
 /// Formats all silences with their id, state, start and end.
 fn shown(silences: &Silences, second: i64) -> Vec<String> {
     let show =
@@ -48,9 +54,9 @@ fn it_mutes_from_start_to_end_both_in() {
     let mut silences = Silences::default();
     post(&mut silences, posted(None, &job("a"), Some(50), 100), 10, "1");
     let labels = LabelSet::from_pairs([("job", "a")]);
-    let is_muted = |ms| silences.silenced_by(&labels, ms).count() == 1;
+    let is_muted = |ms| silenced_by(&silences, &labels, ms).len() == 1;
     assert_eq!([49_999, 50_000, 100_000, 100_001].map(is_muted), [false, true, true, false]);
-    assert_eq!(silences.silenced_by(&LabelSet::from_pairs([("job", "b")]), 60_000).count(), 0);
+    assert_eq!(silenced_by(&silences, &LabelSet::from_pairs([("job", "b")]), 60_000).len(), 0);
 }
 
 #[test]
@@ -59,7 +65,7 @@ fn all_matchers_have_to_hold() {
     let matchers = [Matcher::equal("job", "a"), Matcher::new(MatchOp::NotRegex, "site", "x|y").unwrap()];
     post(&mut silences, posted(None, &matchers, None, 100), 10, "1");
     let is_muted =
-        |site| silences.silenced_by(&LabelSet::from_pairs([("job", "a"), ("site", site)]), 10_000).count() == 1;
+        |site| silenced_by(&silences, &LabelSet::from_pairs([("job", "a"), ("site", site)]), 10_000).len() == 1;
     assert_eq!(["x", "z", ""].map(is_muted), [false, true, true]);
 }
 
@@ -224,13 +230,13 @@ fn patterns_are_limited_for_each_silence_and_for_all_together() {
 fn patterns_are_compiled_only_until_their_silence_expires() {
     let mut silences = Silences::default();
     post(&mut silences, posted(None, &pattern("a[0-9]+"), None, 100), 10, "1");
-    silences.compile_patterns(10_000);
+    compile_patterns(silences.iter(), 10_000);
     assert!(is_compiled(&silences, "1"));
     silences.release_patterns(101_000);
-    silences.compile_patterns(101_000);
+    compile_patterns(silences.iter(), 101_000);
     let labels = LabelSet::from_pairs([("job", "a1")]);
-    assert_eq!((silences.silenced_by(&labels, 101_000).count(), is_compiled(&silences, "1")), (0, false));
-    assert_eq!(silences.silenced_by(&labels, 99_000).count(), 1, "it mutes again if the clock is set back");
+    assert_eq!((silenced_by(&silences, &labels, 101_000).len(), is_compiled(&silences, "1")), (0, false));
+    assert_eq!(silenced_by(&silences, &labels, 99_000).len(), 1, "it mutes again if the clock is set back");
 }
 
 #[test]
@@ -240,7 +246,7 @@ fn a_stored_silence_beyond_the_limits_still_mutes() {
     let stored = posted(None, &matchers, None, 100).check(10_000).unwrap().to_stored();
     let mut silences = Silences::default();
     silences.put(Silence::from_stored("1", &stored).unwrap());
-    assert_eq!(silences.silenced_by(&LabelSet::from_pairs([("job", "ab")]), 20_000).count(), 1);
+    assert_eq!(silenced_by(&silences, &LabelSet::from_pairs([("job", "ab")]), 20_000).len(), 1);
 }
 
 #[test]
@@ -252,7 +258,7 @@ fn all_kinds_of_matching_silences_are_found_in_the_order_of_their_ids() {
     post(&mut silences, posted(None, &both("absent", ""), None, 100), 10, "3");
     post(&mut silences, posted(None, &both("zone", "other"), None, 100), 10, "4");
     let labels = LabelSet::from_pairs([("job", "a"), ("zone", "z")]);
-    let ids = |silences: &Silences| silences.silenced_by(&labels, 20_000).map(|it| it.id.clone()).collect::<Vec<_>>();
+    let ids = |silences: &Silences| silenced_by(silences, &labels, 20_000);
     assert_eq!(ids(&silences), ["1", "2", "3"]);
     silences.remove("1");
     assert_eq!(ids(&silences), ["2", "3"]);

@@ -48,6 +48,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_append::Sink;
+use pharos_config::error::Invalid;
 use pharos_config::label_limits::LabelLimitError;
 use pharos_http_client::{ClientContext, RequestError};
 use pharos_memory::MemoryBudget;
@@ -122,6 +123,8 @@ pub struct ScrapeFeatures {
 /// The reason why a scrape failed. The error texts are those of Prometheus and become the target's `lastError`.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ScrapeError {
+    #[error(transparent)]
+    InvalidTarget(Invalid),
     #[error("target_limit exceeded (number of targets: {targets}, limit: {limit})")]
     TargetLimit { targets: usize, limit: u64 },
     #[error("{}", .0.as_target_error())]

@@ -157,7 +157,7 @@ impl DiscoveryConfigs {
 }
 
 /// Checks that an address could be a host and port. An address that contains a path is a URL entered by mistake.
-pub fn check_address(address: &str) -> Result<(), Invalid> {
+fn check_address(address: &str) -> Result<(), Invalid> {
     if address.contains('/') {
         return Err(Invalid::new(format!("{} is not a valid hostname", pharos_model::labels::quote(address))));
     }

@@ -118,15 +118,24 @@ impl HttpClient {
 
     /// Returns a client with the same settings that connects to a Unix domain socket, regardless of the URL.
     pub fn over_socket(&self, socket: &Path) -> Self {
+        self.with_transport(|transport| Transport { socket: Some(socket.into()), ..transport })
+    }
+
+    /// Returns a client with the same settings that connects through the network interface that the zone of a link-local
+    /// address names. A client with a proxy ignores the zone, because only the proxy's interfaces matter.
+    pub fn in_zone(&self, zone: &str) -> Self {
+        let interface = interface_with_index(&*self.0.context.fs, zone).unwrap_or_else(|| zone.to_owned());
+        self.with_transport(|transport| Transport { interface: Some(interface), ..transport })
+    }
+
+    fn with_transport(&self, change: impl FnOnce(Transport) -> Transport) -> Self {
         let Inner { config, context, credentials, tokens, transport } = &*self.0;
-        let transport =
-            Transport { socket: Some(socket.into()), ..Transport::new(config, context, transport.firewall.as_ref()) };
         Self(Arc::new(Inner {
             config: config.clone(),
             context: context.clone(),
             credentials: credentials.clone(),
             tokens: tokens.clone(),
-            transport,
+            transport: change(Transport::new(config, context, transport.firewall.as_ref())),
         }))
     }
 
@@ -202,12 +211,22 @@ fn secret_file(fs: &dyn ConfigFiles, path: &str, what: impl FnOnce() -> String) 
     Ok(Secret::new(text.trim()))
 }
 
+/// Returns the name of the IPv6 interface with this index, or `None` if `index` is not the number of one.
+fn interface_with_index(fs: &dyn ConfigFiles, index: &str) -> Option<String> {
+    let index = format!("{:02x}", index.parse::<u32>().ok()?);
+    let addresses = read_text(fs, Path::new("/proc/net/if_inet6")).ok()?;
+    let line = addresses.lines().find(|line| line.split_whitespace().nth(1) == Some(index.as_str()))?;
+    line.split_whitespace().last().map(str::to_owned)
+}
+
 /// The connection pools and their settings. The pools are rebuilt when a certificate file changes.
 #[derive(Debug)]
 struct Transport {
     tls: TlsMaterial,
     /// The Unix socket that all connections use instead of the URL's host.
     socket: Option<PathBuf>,
+    /// The network interface that connections are bound to, unless there is a proxy.
+    interface: Option<String>,
     proxy: ProxyConfig,
     proxies: EnvironmentProxies,
     enable_http2: bool,
@@ -254,6 +273,7 @@ impl Transport {
         Self {
             tls,
             socket: None,
+            interface: None,
             proxy,
             proxies,
             enable_http2: config.enable_http2,
@@ -324,6 +344,11 @@ impl Transport {
             builder = builder.dns_resolver(Arc::new(firewall.clone()));
         }
 
+        let interface = self.interface.as_deref().filter(|_| rules.is_empty());
+        if let Some(interface) = interface {
+            builder = builder.interface(interface);
+        }
+
         let mut routes = Vec::new();
         let mut proxy_secrets = SentSecrets::default();
         for rule in rules {
@@ -339,7 +364,7 @@ impl Transport {
             }
         }
         if tls.server_name.is_some() {
-            routes.push(Route::direct(&tls));
+            routes.push(Route::direct(&tls, interface));
         }
 
         let client = builder.build().map_err(|_| ClientError::Build)?;

@@ -75,8 +75,12 @@ impl Route {
     }
 
     /// Returns the route for all HTTPS requests, without a proxy.
-    pub(super) fn direct(tls: &RouteTls) -> Self {
-        Self { matcher: None, pool: Pool::Direct(pool(tls.over(tcp()))) }
+    pub(super) fn direct(tls: &RouteTls, interface: Option<&str>) -> Self {
+        let mut connector = tcp();
+        if let Some(interface) = interface {
+            connector.set_interface(interface);
+        }
+        Self { matcher: None, pool: Pool::Direct(pool(tls.over(connector))) }
     }
 
     pub(super) fn takes(&self, request: &Request) -> bool {

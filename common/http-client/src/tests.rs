@@ -191,6 +191,18 @@ async fn a_unix_socket_replaces_the_host() {
 }
 
 #[tokio::test]
+async fn a_zone_selects_the_interface_by_name_or_by_index() {
+    let server = ok_server().await;
+    let url = server.url("/metrics");
+    let fs = Arc::new(InMemory::new([("/proc/net/if_inet6", "fe800000000000000000000000000005 1a 40 20 80    lo\n")]));
+    let config = parse("{}").unwrap().unwrap_or_default();
+    let client = HttpClient::new(config, ClientContext { fs, ..world().context }).unwrap();
+    for (zone, is_reached) in [("lo", true), ("26", true), ("27", false), ("no-such-link", false)] {
+        assert_eq!(get(&client.in_zone(zone), &url).await.is_ok(), is_reached, "{zone}");
+    }
+}
+
+#[tokio::test]
 async fn redirects_can_be_left_alone_and_never_loop() {
     let server = TestServer::start(|_| redirect("/again")).await;
     assert_eq!(get(&world().client("{follow_redirects: false}"), &server.url("/")).await, Ok(302));

@@ -9,7 +9,7 @@ use pharos_fs::ConfigFiles;
 use pharos_model::LabelSet;
 use pharos_model::labels::quote;
 
-use super::target::{discovered_labels, keep, targets_of};
+use super::target::{discovered_labels, keep, make_target, targets_of};
 
 /// Checks the referenced files and their targets. Fails if one is unusable, and otherwise returns warnings.
 pub fn check_files(loaded: &Loaded, fs: &dyn ConfigFiles) -> Result<Vec<String>, Invalid> {
@@ -73,10 +73,9 @@ pub fn relabelled(group: &TargetGroup, job: &ScrapeConfig) -> Vec<Relabelled> {
     let mut all: Vec<Relabelled> = Vec::new();
     for found in group.label_sets() {
         let discovered = discovered_labels(&found, job);
-        let (labels, error) = match keep(&discovered, job) {
-            Ok(kept) => (kept.map_or_else(LabelSet::empty, |kept| kept.all), None),
-            Err(error) => (LabelSet::empty(), Some(error)),
-        };
+        let kept = keep(&discovered, job);
+        let error = kept.as_ref().and_then(|kept| make_target(discovered.clone(), kept, false, job).endpoint.err());
+        let labels = kept.filter(|_| error.is_none()).unwrap_or_else(LabelSet::empty);
         let new = Relabelled { discovered, labels, error };
         if !all.contains(&new) {
             all.push(new);

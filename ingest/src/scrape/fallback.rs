@@ -23,8 +23,9 @@ pub(super) struct UrlHash(u64);
 impl UrlHash {
     /// Returns `None` for a target that its URL does not identify.
     pub(super) fn of_target(target: &Target) -> Option<Self> {
-        let hash = || XxHash3_64::oneshot(format!("{} {}", target.tenant, target.url).as_bytes());
-        (!target.is_local && target.socket.is_none()).then(|| Self(hash()))
+        let endpoint = target.endpoint.as_ref().ok()?;
+        let hash = || XxHash3_64::oneshot(format!("{} {}", target.tenant, endpoint.url).as_bytes());
+        (!target.is_local && target.socket.is_none() && endpoint.zone.is_none()).then(|| Self(hash()))
     }
 }
 

@@ -119,8 +119,9 @@ impl ScrapePool {
 
         let started = self.options.context.clock.monotonic();
         let (targets, owned) = JobTargets::relabel(groups, &self.config, room, taken, |target| self.scrapes(target));
-        self.options.metrics.sync_failed.with_label_values(&[&self.name]).inc_by(targets.failures);
-        self.forced = self.target_limit(targets.kept.len());
+        let failures = targets.invalid + usize::from(targets.exceeded.is_some());
+        self.options.metrics.sync_failed.with_label_values(&[&self.name]).inc_by(failures as u64);
+        self.forced = self.target_limit(targets.kept.len() - targets.invalid);
         self.targets = targets;
         self.assign(owned, running);
         self.groups = Some(groups.to_vec());
@@ -234,9 +235,11 @@ impl ScrapePool {
 
     fn spec(&self, target: Arc<Target>) -> Arc<Spec> {
         let request = Request::new(&self.config, target.timeout, self.options.timeout_min, self.budget.clone());
-        let client = match &target.socket {
-            None => self.client.clone(),
-            Some(socket) => self.client.over_socket(socket),
+        let zone = target.endpoint.as_ref().ok().and_then(|endpoint| endpoint.zone.as_deref());
+        let client = match (&target.socket, zone) {
+            (Some(socket), _) => self.client.over_socket(socket),
+            (None, Some(zone)) => self.client.in_zone(zone),
+            (None, None) => self.client.clone(),
         };
         let config = self.config.clone();
         let features = self.options.features;

@@ -344,11 +344,12 @@ impl ScrapeLoop {
         let spec = self.spec.clone();
         let drops = self.drops.clone();
         let refusal = self.options.sink.check_tenant(&spec.target.tenant).err();
-        let fetched = match refusal.map(|error| ScrapeError::Tenant(error.to_string())).or_else(|| spec.forced.clone())
-        {
-            Some(error) => Err(error),
-            None => {
-                spec.request.send(&spec.client, &spec.target.url, &self.options.deadlines, &mut self.body_bytes).await
+        let refusal = refusal.map(|error| ScrapeError::Tenant(error.to_string())).or_else(|| spec.forced.clone());
+        let fetched = match (&spec.target.endpoint, refusal) {
+            (Err(error), _) => Err(ScrapeError::InvalidTarget(error.clone())),
+            (Ok(_), Some(error)) => Err(error),
+            (Ok(endpoint), None) => {
+                spec.request.send(&spec.client, &endpoint.url, &self.options.deadlines, &mut self.body_bytes).await
             }
         };
         let _urgent = self.options.deadlines.begin(spec.target.interval);

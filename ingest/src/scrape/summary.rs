@@ -68,8 +68,8 @@ impl TargetSummary {
     /// Relabels the target again. `config` must be the one with which it was summarized.
     pub(super) fn rebuild(&self, config: &ScrapeConfig) -> Target {
         match target_at(&self.discovered.group, self.discovered.index, config) {
-            Ok(RelabelOutcome::Target(target)) => *target,
-            Ok(RelabelOutcome::Dropped(_)) | Err(_) => unreachable!("the same configuration has kept the target"),
+            RelabelOutcome::Target(target) => *target,
+            RelabelOutcome::Dropped(_) => unreachable!("the same configuration has kept the target"),
         }
     }
 }

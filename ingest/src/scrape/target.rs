@@ -1,17 +1,24 @@
 //! Builds scrape targets, with their labels and URL, from discovered groups according to a job's configuration.
+//!
+//! Invariant: every address that relabelling keeps becomes a target. One that cannot be scraped carries its error, so
+//! that it has an `up` of 0 instead of vanishing.
+
+mod endpoint;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use pharos_config::credentials::address_without_password;
-use pharos_config::discovery::{ADDRESS_LABEL, check_address};
+use pharos_config::discovery::ADDRESS_LABEL;
 use pharos_config::error::Invalid;
 use pharos_config::relabel;
 use pharos_config::{ScrapeConfig, TargetGroup};
 use pharos_model::labels::quote;
 use pharos_model::partition::TargetKey;
-use pharos_model::{LabelSet, LabelSetBuilder, TenantId, TimestampMs, duration, tenant};
+use pharos_model::{LabelSet, TenantId, TimestampMs, duration, tenant};
 use reqwest::Url;
+
+pub use endpoint::Endpoint;
 
 use crate::exposition::HistogramConversion;
 
@@ -43,7 +50,8 @@ pub struct Target {
     pub discovered: LabelSet,
     /// The labels that are added to the target's series.
     pub labels: LabelSet,
-    pub url: Url,
+    /// Where to send requests, or the reason why the target cannot be scraped.
+    pub endpoint: Result<Endpoint, Invalid>,
     /// The URL as shown to users, with the port exactly as it was given.
     pub url_text: String,
     /// The interval and timeout as written in the labels, for the targets page.
@@ -65,15 +73,27 @@ pub enum RelabelOutcome {
     Dropped(LabelSet),
 }
 
-/// Builds the targets of a group. An invalid address yields an error and does not affect the others.
+/// Builds the targets of a group, and returns the error in place of each that cannot be scraped.
 pub fn targets_of(group: &TargetGroup, config: &ScrapeConfig) -> Vec<Result<RelabelOutcome, Invalid>> {
-    (0..group.targets.len()).map(|index| target_at(group, index, config)).collect()
+    let checked = |index| {
+        let made = target_at(group, index, config);
+        if let RelabelOutcome::Target(target) = &made
+            && let Err(error) = &target.endpoint
+        {
+            return Err(Invalid::new(format!("instance {index} in group {}: {error}", group.source)));
+        }
+        Ok(made)
+    };
+    (0..group.targets.len()).map(checked).collect()
 }
 
-/// Like [`targets_of`], but builds one target.
-pub(super) fn target_at(group: &TargetGroup, index: usize, config: &ScrapeConfig) -> Result<RelabelOutcome, Invalid> {
-    let in_group = |e| Invalid::new(format!("instance {index} in group {}: {e}", group.source));
-    make_target(&group.label_set(index), group.is_local, config).map_err(in_group)
+/// Builds one target of a group, whether or not it can be scraped.
+pub(super) fn target_at(group: &TargetGroup, index: usize, config: &ScrapeConfig) -> RelabelOutcome {
+    let discovered = discovered_labels(&group.label_set(index), config);
+    match keep(&discovered, config) {
+        Some(kept) => RelabelOutcome::Target(Box::new(make_target(discovered, &kept, group.is_local, config))),
+        None => RelabelOutcome::Dropped(discovered),
+    }
 }
 
 /// Returns the input labels for relabelling: the discovered labels, plus the job's defaults for any that are missing.
@@ -102,75 +122,87 @@ pub fn discovered_labels(found: &LabelSet, config: &ScrapeConfig) -> LabelSet {
     labels.build()
 }
 
-fn make_target(found: &LabelSet, is_local: bool, config: &ScrapeConfig) -> Result<RelabelOutcome, Invalid> {
-    let discovered = discovered_labels(found, config);
-    let Some(kept) = keep(&discovered, config)? else { return Ok(RelabelOutcome::Dropped(discovered)) };
-    let labels = kept.all.filter(|name| !name.starts_with(RESERVED_LABEL_PREFIX));
-    if labels.is_empty() {
-        return Ok(RelabelOutcome::Dropped(discovered));
+/// Relabels the result of [`discovered_labels`], and removes the `__meta_` labels, which only relabelling sees. Returns
+/// `None` if the target is dropped.
+pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Option<LabelSet> {
+    let mut labels = discovered.to_builder();
+    if !relabel::process(&mut labels, &config.relabel_configs, config.validation()) {
+        return None;
     }
 
-    let (url, url_text) = target_url(&kept.all, config)?;
-    Ok(RelabelOutcome::Target(Box::new(Target {
-        tenant: kept.tenant,
-        discovered,
-        labels,
-        url,
-        url_text,
-        interval_text: kept.interval_text,
-        timeout_text: kept.timeout_text,
-        interval: kept.interval,
-        timeout: kept.timeout,
-        histograms: kept.histograms,
-        socket: kept.socket,
-        is_local,
-    })))
+    labels.retain(|label| !label.name.starts_with(META_LABEL_PREFIX));
+    if labels.get(INSTANCE_LABEL).is_none() {
+        // A target that relabelling has left without an address is named after the one that it had.
+        let address = labels.get(ADDRESS_LABEL).unwrap_or(discovered.get_or_empty(ADDRESS_LABEL));
+        let instance = address_without_password(address);
+        labels.set(INSTANCE_LABEL, &instance);
+    }
+    let kept = labels.build();
+    let has_series_labels = kept.iter().any(|label| !label.name.starts_with(RESERVED_LABEL_PREFIX));
+    has_series_labels.then_some(kept)
 }
 
-/// A target that relabelling kept.
-pub(super) struct RelabelledTarget {
-    /// All labels except the `__meta_` labels, which only relabelling sees.
-    pub(super) all: LabelSet,
-    tenant: TenantId,
+/// Builds the target for the result of [`keep`]. If its settings or its tenant are invalid, it reports that at the job's
+/// interval or to the default tenant.
+pub(super) fn make_target(discovered: LabelSet, kept: &LabelSet, is_local: bool, config: &ScrapeConfig) -> Target {
+    let settings = Settings::from_labels(kept, config);
+    let tenant = kept.get(TENANT_LABEL).map_or_else(|| Ok(TenantId::anonymous()), TenantId::new);
+    let tenant = tenant.map_err(|error| Invalid::new(format!("invalid {TENANT_LABEL}: {error}")));
+    let (endpoint, url_text) = target_url(kept, config);
+    let endpoint = match (&settings, &tenant) {
+        (Err(error), _) | (_, Err(error)) => Err(error.clone()),
+        (Ok(_), Ok(_)) => endpoint,
+    };
+
+    let settings = settings.unwrap_or_else(|_| Settings::from_job(config));
+    Target {
+        tenant: tenant.unwrap_or_else(|_| TenantId::anonymous()),
+        discovered,
+        labels: kept.filter(|name| !name.starts_with(RESERVED_LABEL_PREFIX)),
+        endpoint,
+        url_text,
+        interval_text: settings.interval_text,
+        timeout_text: settings.timeout_text,
+        interval: settings.interval,
+        timeout: settings.timeout,
+        histograms: settings.histograms,
+        socket: kept.get(UNIX_SOCKET_LABEL).map(PathBuf::from),
+        is_local,
+    }
+}
+
+/// The settings of a job that the labels of a target can override.
+struct Settings {
     interval_text: String,
     timeout_text: String,
     interval: Duration,
     timeout: Duration,
     histograms: HistogramConversion,
-    socket: Option<PathBuf>,
 }
 
-/// Relabels the result of [`discovered_labels`]. Returns `None` if the target is dropped.
-pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Result<Option<RelabelledTarget>, Invalid> {
-    let mut labels = discovered.to_builder();
-    if !relabel::process(&mut labels, &config.relabel_configs, config.validation()) {
-        return Ok(None);
+impl Settings {
+    fn from_labels(labels: &LabelSet, config: &ScrapeConfig) -> Result<Self, Invalid> {
+        let (interval_text, interval) = time_label("interval", labels.get(SCRAPE_INTERVAL_LABEL))?;
+        let (timeout_text, timeout) = time_label("timeout", labels.get(SCRAPE_TIMEOUT_LABEL))?;
+        if timeout > interval {
+            return Err(Invalid::new(format!(
+                "scrape timeout cannot be greater than scrape interval ({} > {})",
+                quote(&timeout_text),
+                quote(&interval_text)
+            )));
+        }
+        Ok(Self { interval_text, timeout_text, interval, timeout, histograms: histogram_forms(labels, config)? })
     }
 
-    let address = labels.get(ADDRESS_LABEL).ok_or_else(|| Invalid::new("no address"))?.to_owned();
-    check_address(&address)?;
-
-    let (interval_text, interval) = time_label("interval", labels.get(SCRAPE_INTERVAL_LABEL))?;
-    let (timeout_text, timeout) = time_label("timeout", labels.get(SCRAPE_TIMEOUT_LABEL))?;
-    if timeout > interval {
-        return Err(Invalid::new(format!(
-            "scrape timeout cannot be greater than scrape interval ({} > {})",
-            quote(&timeout_text),
-            quote(&interval_text)
-        )));
+    fn from_job(config: &ScrapeConfig) -> Self {
+        Self {
+            interval_text: config.scrape_interval.to_string(),
+            timeout_text: config.scrape_timeout.to_string(),
+            interval: config.scrape_interval.as_std(),
+            timeout: config.scrape_timeout.as_std(),
+            histograms: HistogramConversion::default(),
+        }
     }
-
-    let histograms = histogram_forms(&labels, config)?;
-    let socket = labels.get(UNIX_SOCKET_LABEL).map(PathBuf::from);
-    let tenant = labels.get(TENANT_LABEL).map_or_else(|| Ok(TenantId::anonymous()), TenantId::new);
-    let tenant = tenant.map_err(|error| Invalid::new(format!("invalid {TENANT_LABEL}: {error}")))?;
-
-    labels.retain(|label| !label.name.starts_with(META_LABEL_PREFIX));
-    if labels.get(INSTANCE_LABEL).is_none() {
-        labels.set(INSTANCE_LABEL, &address_without_password(&address));
-    }
-    let all = labels.build();
-    Ok(Some(RelabelledTarget { all, tenant, interval_text, timeout_text, interval, timeout, histograms, socket }))
 }
 
 /// Returns the job's histogram settings, each with the label that can override it.
@@ -182,7 +214,7 @@ fn histogram_keys(config: &ScrapeConfig) -> [(&'static str, bool); 3] {
     ]
 }
 
-fn histogram_forms(labels: &LabelSetBuilder, config: &ScrapeConfig) -> Result<HistogramConversion, Invalid> {
+fn histogram_forms(labels: &LabelSet, config: &ScrapeConfig) -> Result<HistogramConversion, Invalid> {
     let form = |(name, configured): (&str, bool)| match labels.get(name) {
         None => Ok(configured),
         Some("1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
@@ -206,17 +238,21 @@ fn time_label(what: &str, value: Option<&str>) -> Result<(String, Duration), Inv
     Ok((text.to_owned(), Duration::from_millis(ms as u64)))
 }
 
-/// Builds the URL from the labels `__scheme__`, `__address__`, `__metrics_path__` and `__param_*`. Also returns its
-/// display form.
-fn target_url(labels: &LabelSet, config: &ScrapeConfig) -> Result<(Url, String), Invalid> {
+/// Builds the endpoint from the labels `__scheme__`, `__address__`, `__metrics_path__` and `__param_*`. Also returns the
+/// display form of its URL.
+fn target_url(labels: &LabelSet, config: &ScrapeConfig) -> (Result<Endpoint, Invalid>, String) {
     let scheme = labels.get_or_empty(SCHEME_LABEL);
-    if !["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known)) {
-        return Err(Invalid::new(format!("invalid scheme: {}", quote(scheme))));
-    }
-
     let address = labels.get_or_empty(ADDRESS_LABEL);
-    let base = format!("{scheme}://{address}");
-    let mut url = Url::parse(&base).map_err(|e| Invalid::new(format!("invalid address {}: {e}", quote(address))))?;
+    let mut endpoint = Endpoint::from_address(scheme, address);
+    let mut placeholder;
+    let url = match &mut endpoint {
+        Ok(endpoint) => &mut endpoint.url,
+        // The path and the parameters are shown anyway.
+        Err(_) => {
+            placeholder = Url::parse("http://invalid").expect("it is a URL");
+            &mut placeholder
+        }
+    };
     // The path is not URL-encoded, so a percent sign in it is literal.
     url.set_path(&labels.get_or_empty(METRICS_PATH_LABEL).replace('%', "%25"));
 
@@ -235,8 +271,11 @@ fn target_url(labels: &LabelSet, config: &ScrapeConfig) -> Result<(Url, String),
 
     let query = url.query().map_or(String::new(), |query| format!("?{query}"));
     let path = if labels.get(METRICS_PATH_LABEL).is_none() { "" } else { url.path() };
-    let text = format!("{scheme}://{}{path}{query}", address_without_password(address));
-    Ok((url, text))
+    let shown = address_without_password(address);
+    // A URL escapes the percent sign before a zone.
+    let shown = if shown.starts_with('[') { shown.replace('%', "%25") } else { shown };
+    let text = format!("{scheme}://{shown}{path}{query}");
+    (endpoint, text)
 }
 
 /// The address at which users reach this node. Used for targets whose host is `localhost`.
@@ -259,6 +298,10 @@ impl Target {
             bytes.push(0);
             bytes.extend_from_slice(socket.as_os_str().as_encoded_bytes());
         }
+        // A target with invalid settings must not take the place of a duplicate that works.
+        if self.endpoint.is_err() {
+            bytes.push(1);
+        }
         // The hash sets the phase, on which nodes of older releases must agree for the targets of `anonymous`.
         if self.tenant.as_str() != tenant::ANONYMOUS {
             bytes.extend_from_slice(&[0, 0]);
@@ -279,8 +322,12 @@ impl Target {
     }
 
     /// Returns the URL for users on other hosts. `localhost` and the loopback addresses are replaced with the node's
-    /// host name, and the node's own address with its external address.
+    /// host name, and the node's own address with its external address. An invalid target has none, because the web
+    /// UI links to it and its scheme can be anything.
     pub fn global_url(&self, external: &ExternalAddress) -> String {
+        if self.endpoint.is_err() {
+            return String::new();
+        }
         let Some((scheme, rest)) = self.url_text.split_once("://") else { return self.url_text.clone() };
         let (address, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         let Some((host, port)) = address.rsplit_once(':') else { return self.url_text.clone() };

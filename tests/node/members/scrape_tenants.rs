@@ -28,6 +28,15 @@ fn config(exporter: &TestServer, targets: &[(&str, &str)]) -> String {
     json!({"scrape_configs": [{"job_name": "j", "scrape_interval": "1s", "static_configs": groups}]}).to_string()
 }
 
+/// Removes the target that is down because of its tenant ID from a list. Returns whether it was there.
+fn take_invalid_target(list: &mut Value) -> bool {
+    let is_invalid = |target: &mut Value| {
+        target["health"] == "down"
+            && target["lastError"].as_str().is_some_and(|it| it.contains("invalid __tenant_id__"))
+    };
+    list["activeTargets"].as_array_mut().is_some_and(|targets| targets.extract_if(.., is_invalid).count() == 1)
+}
+
 #[test]
 fn a_tenant_sees_only_its_own_samples_targets_and_metadata_on_every_node() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -38,7 +47,11 @@ fn a_tenant_sees_only_its_own_samples_targets_and_metadata_on_every_node() {
         for path in ["label/__name__/values", "targets", "targets/metadata", "metadata"] {
             for (tenant, own) in &targets[..4] {
                 eventually(&format!("{path} has {own}"), || {
-                    let text = data(node, tenant, path).to_string();
+                    let mut data = data(node, tenant, path);
+                    if tenant.is_empty() && path == "targets" && !take_invalid_target(&mut data) {
+                        return false;
+                    }
+                    let text = data.to_string();
                     assert!(targets.iter().all(|(_, metric)| metric == own || !text.contains(metric)), "{text}");
                     text.contains(own)
                 });

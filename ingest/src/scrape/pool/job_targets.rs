@@ -30,8 +30,8 @@ pub(super) struct JobTargets {
     pub(super) bytes: usize,
     /// The room that the targets had, if some did not fit into it.
     pub(super) exceeded: Option<usize>,
-    /// The number of errors that were logged.
-    pub(super) failures: u64,
+    /// How many of the kept targets cannot be scraped.
+    pub(super) invalid: usize,
 }
 
 impl JobTargets {
@@ -53,20 +53,11 @@ impl JobTargets {
         let mut owned = Vec::new();
 
         for discovered in groups.iter().flat_map(each_target) {
-            let made = match target_at(&discovered.group, discovered.index, config) {
-                Ok(made) => made,
-                Err(error) => {
-                    error!(job, %error, "creating target failed");
-                    outcome.failures += 1;
-                    continue;
-                }
-            };
-
+            let made = target_at(&discovered.group, discovered.index, config);
             let is_shown = shown_max == 0 || dropped.len() < shown_max;
             let bytes = outcome.bytes + estimated_bytes(&made, is_shown);
             if bytes > room {
                 error!(job, room, "omitting targets that exceed the memory budget of their namespace");
-                outcome.failures += 1;
                 outcome.exceeded = Some(room);
                 break;
             }
@@ -76,6 +67,10 @@ impl JobTargets {
                 let mut summary = TargetSummary::new(job, &target, discovered.clone());
                 let Some(url) = summary.url.filter(|url| taken.contains(url)) else {
                     if identities.insert(summary.identity) {
+                        if let Err(error) = &target.endpoint {
+                            error!(job, target = target.url_text, %error, "invalid target");
+                            outcome.invalid += 1;
+                        }
                         summary.tenant = outcome.count_tenant(summary.tenant);
                         kept.push(summary);
                         owned.extend(scrapes(&target).then(|| Arc::new(*target)));

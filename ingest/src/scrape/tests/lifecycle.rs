@@ -236,11 +236,28 @@ async fn the_same_target_found_twice_is_scraped_once() {
 }
 
 #[tokio::test]
-async fn a_target_that_cannot_be_one_is_counted_and_harms_no_other() {
+async fn an_invalid_target_is_down_with_its_error() {
+    let set = |name: &str, value: &str| format!("relabel_configs: [{{target_label: {name}, replacement: '{value}'}}]");
+    for (keys, error) in [
+        (set("__address__", "::1:9100"), "invalid address \"::1:9100\": too many colons"),
+        (set("__address__", ""), "no address"),
+        (set("__scheme__", "ftp"), "invalid scheme"),
+        (set("__scrape_interval__", "often"), "error parsing scrape interval"),
+        (set("__tenant_id__", "a/b"), "invalid __tenant_id__"),
+    ] {
+        let (server, _) = serving("a 1\n").await;
+        let found = World::scraping(&server, &keys).await.error().await;
+        assert!(found.starts_with(error) && server.requests().is_empty(), "{keys}: {found}");
+    }
+}
+
+#[tokio::test]
+async fn an_invalid_target_is_counted_and_harms_no_other() {
     let (server, _) = serving("a 1\n").await;
     let world = World::new();
     world.discover(&[("j", &server.address.to_string()), ("j", "http://bad/")]);
-    world.apply(&[job("j", "")]).await;
-    assert_eq!(world.manager.status().pools()["j"].active.len(), 1);
+    world.apply(&[job("j", "target_limit: 1")]).await;
+    world.sink.wait_for("a sample", |sink| sink.count(&series("a")) > 0).await;
+    assert_eq!(world.manager.status().pools()["j"].active.len(), 2);
     assert_eq!(world.metric("prometheus_target_sync_failed_total{scrape_job=\"j\"}"), 1.0);
 }

@@ -35,7 +35,8 @@ fn a_target_has_the_jobs_defaults_and_loses_internal_labels() {
 fn a_password_in_an_address_is_sent_but_not_stored() {
     let made = target("", "ann:hidden@h:1", "");
     assert_eq!(made.labels.get("instance"), Some("ann:xxxxx@h:1"));
-    assert_eq!((made.url_text.as_str(), made.url.password()), ("http://ann:xxxxx@h:1/metrics", Some("hidden")));
+    assert_eq!(made.url_text, "http://ann:xxxxx@h:1/metrics");
+    assert_eq!(made.endpoint.unwrap().url.password(), Some("hidden"));
 }
 
 #[test]
@@ -68,6 +69,7 @@ fn no_port_is_added_and_none_is_removed() {
         ("scheme: https", "h:443", "https://h:443/metrics"),
         ("scheme: HTTPS", "h:443", "HTTPS://h:443/metrics"),
         ("scheme: http", "[::1]:9100", "http://[::1]:9100/metrics"),
+        ("scheme: http", "[fe80::5%lo]:9100", "http://[fe80::5%25lo]:9100/metrics"),
         ("metrics_path: 'a b?c'", "h:1", "http://h:1/a%20b%3Fc"),
         ("metrics_path: /a%2Fb", "h:1", "http://h:1/a%252Fb"),
         (

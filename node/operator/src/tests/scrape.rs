@@ -130,7 +130,7 @@ fn the_kubelet_monitor_gets_the_same_targets_from_nodes_as_from_the_service() {
     let ours = job(&Policy::default(), Kind::ServiceMonitor, spec);
     let expected = targets(&as_operator, &of_service).remove(0);
     let found = targets(&ours, &of_node).remove(0);
-    assert_eq!((&found.labels, &found.url), (&expected.labels, &expected.url));
+    assert_eq!((&found.labels, &found.url_text), (&expected.labels, &expected.url_text));
     assert_eq!([found.labels.get("job"), found.labels.get("node")], [Some("kubelet"), Some("n1")]);
     assert!(targets(&ours, &of_service).is_empty());
     let roles = |job: Job| job.config.discovery.kubernetes_sd_configs.len();

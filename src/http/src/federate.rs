@@ -146,12 +146,15 @@ fn exposition(found: BTreeMap<LabelSet, Newest>, external: &LabelSet, names: Nam
 
 /// Returns the samples of a classic histogram, each as its name suffix, `le` bound and value.
 fn classic(histogram: &FloatHistogram) -> Vec<(&'static str, Option<f64>, f64)> {
-    let buckets = classic_buckets(histogram).into_iter().map(|(bound, count)| ("_bucket", Some(bound), count));
-    buckets.chain([("_sum", None, histogram.sum), ("_count", None, histogram.count)]).collect()
+    let (buckets, count) = classic_counts(histogram);
+    let buckets = buckets.into_iter().map(|(bound, count)| ("_bucket", Some(bound), count));
+    buckets.chain([("_sum", None, histogram.sum), ("_count", None, count)]).collect()
 }
 
-/// Returns the bounds and cumulative counts of a histogram with custom buckets, ending with the infinite bound.
-fn classic_buckets(histogram: &FloatHistogram) -> Vec<(f64, f64)> {
+/// Returns the bounds and cumulative counts of a histogram with custom buckets, ending with the infinite bound, and its
+/// total count. The count of a rate differs from the sum of its buckets by rounding, but a scraper requires that it
+/// equals the infinite bucket and is not below any other.
+fn classic_counts(histogram: &FloatHistogram) -> (Vec<(f64, f64)>, f64) {
     let mut buckets = histogram.buckets().peekable();
     let mut count = 0.0;
     let mut up_to = |bound| {
@@ -160,7 +163,10 @@ fn classic_buckets(histogram: &FloatHistogram) -> Vec<(f64, f64)> {
         }
         (bound, count)
     };
-    histogram.custom_values.iter().copied().chain([f64::INFINITY]).map(&mut up_to).collect()
+    let mut counts: Vec<_> = histogram.custom_values.iter().copied().map(&mut up_to).collect();
+    let total = histogram.count.max(up_to(f64::INFINITY).1);
+    counts.push((f64::INFINITY, total));
+    (counts, total)
 }
 
 fn write_series(out: &mut String, name: &str, bound: Option<f64>, mut merged: BTreeMap<&str, &str>, names: Names) {
@@ -241,6 +247,23 @@ mod tests {
             "# TYPE a histogram\na_bucket{instance=\"i\",le=\"0.5\"} 0 7\na_bucket{instance=\"i\",le=\"1\"} 1 7\n\
              a_bucket{instance=\"i\",le=\"+Inf\"} 3 7\na_sum{instance=\"i\"} 4.5 7\na_count{instance=\"i\"} 3 7\n"
         );
+    }
+
+    #[test]
+    fn the_count_equals_the_infinite_bucket_despite_rounding() {
+        for (buckets, count, expected) in [([0.1, 0.2], 0.3, 0.1 + 0.2), ([0.1, 0.7], 0.8, 0.8)] {
+            assert_ne!(buckets[0] + buckets[1], count);
+            let rate = FloatHistogram {
+                schema: CUSTOM_BUCKETS_SCHEMA,
+                count,
+                positive_spans: vec![Span { offset: 0, length: 2 }],
+                positive_buckets: buckets.to_vec(),
+                custom_values: vec![1.0, 2.0],
+                ..FloatHistogram::default()
+            };
+            let last = [("_bucket", Some(f64::INFINITY), expected), ("_sum", None, 0.0), ("_count", None, expected)];
+            assert_eq!(classic(&rate)[2..], last);
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use pharos_pushgateway::family::{
 };
 use prost::Message as _;
 
-use super::{Names, Newest, NewestValue, classic_buckets, merged_labels};
+use super::{Names, Newest, NewestValue, classic_counts, merged_labels};
 
 pub(super) fn content_type(names: Names) -> &'static str {
     match names {
@@ -92,7 +92,9 @@ fn histogram_message(histogram: &FloatHistogram) -> Histogram {
             cumulative_count_float: Some(count),
             ..Bucket::default()
         };
-        return Histogram { bucket: classic_buckets(histogram).into_iter().map(bucket).collect(), ..totals };
+        let (buckets, count) = classic_counts(histogram);
+        let buckets = buckets.into_iter().map(bucket).collect();
+        return Histogram { bucket: buckets, sample_count_float: Some(count), ..totals };
     }
 
     let is_empty =

@@ -32,6 +32,7 @@ use pharos_config::label_limits::LabelLimits;
 use pharos_model::labels::{TYPE_LABEL, UNIT_LABEL};
 use pharos_model::{FloatHistogram, LabelSet, LabelSetBuilder, MetricType, TimestampMs};
 
+pub use classic_to_native::Unconverted;
 pub use error::{CompositeError, FloatError, ParseError, ParseErrorKind, Position};
 pub use negotiation::Format;
 pub use series::ExposedLabels;
@@ -157,7 +158,7 @@ impl<'a> Parser<'a> {
         };
         // OpenMetrics 2.0 has each histogram on a single line, so there are no series to gather.
         let gathers = forms.classic_as_native && format != Format::OpenMetrics2;
-        Self { inner, gatherer: gathers.then(|| Box::new(NhcbConverter::new(forms.always_classic))) }
+        Self { inner, gatherer: gathers.then(|| Box::new(NhcbConverter::new(format, forms.always_classic))) }
     }
 
     /// Makes the parser interpret OpenMetrics `_created` lines as the start timestamps of other series instead of
@@ -186,8 +187,8 @@ impl<'a> Parser<'a> {
         reason = "an entry borrows the parser's buffers, which Iterator cannot say"
     )]
     pub fn next(&mut self) -> Result<Option<Event<'_>>, ParseError> {
-        if self.gatherer.as_mut().is_some_and(|gatherer| gatherer.has_histogram()) {
-            return Ok(self.gatherer.as_mut().map(|gatherer| gatherer.histogram()));
+        if self.gatherer.as_ref().is_some_and(|gatherer| gatherer.has_pending()) {
+            return Ok(self.gatherer.as_mut().and_then(|gatherer| gatherer.take_pending()));
         }
         let event = match &mut self.inner {
             Inner::Text(parser) => parser.next(),
@@ -198,6 +199,11 @@ impl<'a> Parser<'a> {
             None => event,
             Some(gatherer) => gatherer.process(event?),
         }
+    }
+
+    /// Returns the classic histograms so far that could not be converted to native ones.
+    pub fn unconverted(&self) -> Unconverted {
+        self.gatherer.as_ref().map(|gatherer| gatherer.unconverted.clone()).unwrap_or_default()
     }
 
     /// Returns the number of histograms so far that had native buckets but no classic ones. Only their `_count`, `_sum`

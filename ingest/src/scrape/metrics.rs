@@ -42,6 +42,8 @@ pub struct ScrapeMetrics {
     pub(super) exceeded_series_size: IntCounter,
     /// Exemplars dropped because their labels are invalid.
     pub(super) exemplars_refused: IntCounter,
+    /// Classic histograms that could not be converted to native ones.
+    pub(super) histograms_unconverted: IntCounter,
     /// Loops that panicked and were restarted.
     pub(super) loops_restarted: IntCounter,
     /// Loops that were stopped because their target moved to another node.
@@ -184,6 +186,10 @@ impl ScrapeMetrics {
             exemplars_refused: counter(
                 "pharos_target_scrapes_exemplar_refused_total",
                 "Exemplars dropped because their labels are duplicated or too long.",
+            )?,
+            histograms_unconverted: counter(
+                "pharos_target_scrapes_histogram_conversion_failed_total",
+                "Classic histograms that were not converted to native ones because their counts are inconsistent.",
             )?,
             loops_restarted: counter(
                 "pharos_target_scrape_loops_restarted_total",

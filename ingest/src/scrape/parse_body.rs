@@ -21,7 +21,7 @@ use super::{AHEAD_MAX, ScrapeError, ScrapeFeatures};
 use crate::drop_rules::TenantDrops;
 use crate::exposition::cache::{CachedSeries, LineCache, Lookup, Slot};
 use crate::exposition::negotiation::Format;
-use crate::exposition::{Event, Histogram, Parser, Sample};
+use crate::exposition::{Event, Histogram, Parser, Sample, Unconverted};
 use labels::Relabelled;
 
 /// The job settings that turn exposed lines into samples.
@@ -56,6 +56,7 @@ pub(super) struct ParsedBody {
     /// them.
     pub(super) too_large: usize,
     pub(super) first_too_large: Option<LabelLimitError>,
+    pub(super) unconverted: Unconverted,
     /// The number of exemplars dropped because their labels are invalid.
     pub(super) exemplars_refused: usize,
     /// The number of series that the target had not exposed before.
@@ -226,6 +227,7 @@ impl SampleRules<'_> {
             }
         }
 
+        reading.unconverted = parser.unconverted();
         Ok(())
     }
 

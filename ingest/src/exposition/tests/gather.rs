@@ -60,3 +60,13 @@ fn contradictory_counts_make_no_histogram() {
         "# TYPE h histogram\nh_bucket{le=\"1\"} 5\nh_bucket{le=\"2\"} 4\nh_count 4\n# TYPE g gauge\ng 1\n# EOF\n";
     assert_eq!(gathered(body, GATHERED), ["PART", "PART", "PART", r#"{__name__="g"} 1"#]);
 }
+
+#[test]
+fn a_histogram_comes_before_the_metadata_of_the_next_family() {
+    for next in ["# HELP g text\n# TYPE g gauge", "# UNIT g \n# TYPE g gauge", "# TYPE g gauge"] {
+        let body = format!("# TYPE h histogram\nh_count 1\n{next}\ng 1\n# EOF\n");
+        let parsed = entries_with(body.as_bytes(), Format::OpenMetrics, GATHERED);
+        assert!(parsed[2].starts_with(r#"{__name__="h"}"#), "{parsed:?}");
+        assert_eq!(parsed.len(), 4 + next.lines().count(), "{parsed:?}");
+    }
+}

@@ -332,6 +332,21 @@ fn native_histograms_with_float_counts_are_read_and_bad_ones_refused() {
 }
 
 #[test]
+fn gauge_histograms_are_converted_too_and_a_failed_conversion_fails_the_body() {
+    let forms = HistogramConversion { classic_as_native: true, ..HistogramConversion::default() };
+    for (number, hint) in [(4, "Unknown"), (5, "Gauge")] {
+        let last = |histogram| histogram_entries_with(histogram, number, forms).pop().unwrap();
+        let buckets = "{count:7, sum:3.5, [-Inf,0.5]:2, (0.5,1]:3, (1,+Inf]:2}";
+        assert_eq!(last(histogram()), format!(r#"{{__name__="h", a="b"}} {hint} {buckets}"#));
+
+        let mut mismatch = histogram();
+        mismatch.bucket.push(Bucket { upper_bound: f64::INFINITY, cumulative_count: 6, ..Bucket::default() });
+        let error = last(mismatch);
+        assert!(error.contains("cannot convert histogram h: count mismatch"), "{error}");
+    }
+}
+
+#[test]
 fn every_sample_has_series_bytes_of_its_own() {
     let metric =
         |value: &str| Metric { histogram: Some(histogram()), label: vec![pair("a", value)], ..Metric::default() };

@@ -11,6 +11,7 @@ use tracing::{debug, warn};
 use super::super::metrics::ScrapeMetrics;
 use super::super::parse_body::ParsedBody;
 use super::super::target::Target;
+use crate::exposition::Unconverted;
 
 /// Grace period during which samples lost to another scraper of the same target are not reported as errors. It is
 /// extended to one scrape interval if that is longer. While a target moves between nodes, both may scrape it.
@@ -46,6 +47,7 @@ pub(super) struct DroppedSamples {
     /// Samples of series whose labels exceed the store's limits, and the error for the first of them.
     too_large: usize,
     first_too_large: Option<LabelLimitError>,
+    unconverted: Unconverted,
     by_store: HashMap<RejectReason, usize>,
     /// The store's explanation of why it has no memory for new series.
     memory_refusal: Option<String>,
@@ -62,6 +64,7 @@ impl DroppedSamples {
             repeated: reading.repeated,
             too_large: reading.too_large,
             first_too_large: reading.first_too_large.clone(),
+            unconverted: reading.unconverted.clone(),
             ..Self::default()
         }
     }
@@ -93,6 +96,12 @@ impl DroppedSamples {
             metrics.exceeded_series_size.inc_by(self.too_large as u64);
             let num_dropped = self.too_large;
             warn!(scrape_pool = pool, target = target.url_text, num_dropped, %reason, "Error on ingesting samples of series with too many or too long labels");
+        }
+
+        if let Some(reason) = &self.unconverted.first {
+            let num_dropped = self.unconverted.count;
+            metrics.histograms_unconverted.inc_by(num_dropped as u64);
+            warn!(scrape_pool = pool, target = target.url_text, num_dropped, %reason, "Error on converting classic histograms");
         }
 
         if let Some(reason) = &self.limit_refusal {

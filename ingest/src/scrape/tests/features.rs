@@ -143,7 +143,6 @@ fn a_unit_that_comes_or_goes_makes_another_series() {
     assert_eq!(bench.scrape(&of("s")).0, [""; 0]);
 }
 
-/// A converted histogram is emitted after the next family's metadata, but must keep its own type.
 #[test]
 fn a_gathered_histogram_has_its_own_type() {
     let mut bench = Bench::new(LABELS);

@@ -127,7 +127,6 @@ pub struct ServerFlags {
     pub texts: BTreeMap<String, String>,
     /// Warnings to log once logging is initialized.
     pub warnings: Vec<String>,
-    pub unknown_features: Vec<String>,
 }
 
 /// The `--help` heading for flags that have no effect.
@@ -209,7 +208,8 @@ impl ServerFlags {
         }
 
         let read = FlagReader(&texts);
-        let chosen = features::choose(&texts["enable-feature"]);
+        let chosen =
+            features::choose(&texts["enable-feature"]).map_err(|reason| read.error("enable-feature", reason))?;
         warnings.extend(chosen.warnings);
         let auto_reload = read.bool("config.auto-reload") || chosen.features.iter().any(|name| name == AUTO_RELOAD);
 
@@ -295,7 +295,6 @@ impl ServerFlags {
             },
             texts,
             warnings,
-            unknown_features: chosen.unknown,
         })
     }
 
@@ -444,10 +443,9 @@ mod tests {
     }
 
     #[test]
-    fn unknown_features_cause_a_warning_and_known_ones_apply() {
-        let flags =
-            parse(&["--enable-feature=nope,type-and-unit-labels", "--enable-feature=promql-at-modifier"]).unwrap();
-        assert_eq!((flags.unknown_features.as_slice(), flags.warnings.len()), (["nope".to_owned()].as_slice(), 1));
+    fn the_features_of_repeated_flags_apply() {
+        let flags = parse(&["--enable-feature=type-and-unit-labels", "--enable-feature=promql-at-modifier"]).unwrap();
+        assert_eq!(flags.warnings.len(), 1);
         assert!(flags.feature("type-and-unit-labels") && !flags.feature("extra-scrape-metrics"));
     }
 

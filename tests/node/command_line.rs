@@ -75,16 +75,16 @@ fn a_rule_test_may_have_a_million_samples_and_a_comment_without_a_space() {
 }
 
 #[test]
-fn agent_flags_exit_3_and_unknown_features_only_warn() {
+fn agent_flags_exit_3_and_unknown_features_stop_the_start() {
     let output = run(&["server", "--storage.agent.path=x"]);
     assert_eq!(output.status.code(), Some(3));
     assert!(text(&output.stderr).contains("can only be used in agent mode: [\"--storage.agent.path\"]"));
     assert_eq!(run(&["server", "--agent"]).status.code(), Some(3));
-    // The missing file makes the server exit after it has parsed the flags.
+    // The missing file would stop a server that has accepted the flag.
     let output = run(&["server", "--enable-feature=nope", "--config.file=/no/such/file.yml"]);
     let stderr = text(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{stderr}");
-    assert!(stderr.contains("Unknown option for --enable-feature\" option=nope"), "{stderr}");
+    assert!(stderr.contains("--enable-feature=nope: unknown feature nope;"), "{stderr}");
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Parses `--enable-feature` into features that Pharos implements, features that are always on, and features that exist
-//! only in Prometheus.
+//! Parses `--enable-feature`. A name is accepted only if Pharos implements it or if it changes no result, because a node
+//! that ignored any other would store or compute something else than its user expects.
 
 use super::alertmanager::{CLASSIC_MATCHERS, UTF8_MATCHERS};
 use super::table::{GO_ONLY, NO_SEARCH, OWN_STORAGE};
@@ -44,14 +44,13 @@ const ALWAYS_ON: &[&str] = &[
     "utf8-names",
 ];
 
-/// The Prometheus and Alertmanager features that have no effect here, each with the reason.
+/// The Prometheus and Alertmanager features that change no result and have no effect here, each with the reason.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("memory-snapshot-on-shutdown", "the head is always on disk"),
     ("metadata-wal-records", OWN_STORAGE),
     ("promql-unquoted-utf8-names", "names with characters outside [a-zA-Z0-9_:] must be quoted"),
     ("xor2-encoding", OWN_STORAGE),
     ("histograms-st-encoding", OWN_STORAGE),
-    ("st-synthesis", "start timestamps are kept as they are exposed"),
     ("delayed-compaction", OWN_STORAGE),
     ("old-ui", "there is only one web UI"),
     ("new-ui", "there is only one web UI"),
@@ -70,32 +69,44 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
 ];
 const NO_SUCH_LABEL: &str = "the notification metrics have no such label";
 
+/// The Prometheus and Alertmanager features that change results and that Pharos lacks, each with what it does instead.
+const MISSING: &[(&str, &str)] = &[
+    ("agent", "a node stores what it scrapes"),
+    ("auto-recording-metadata", "the type and unit of recorded series are not deduced"),
+    ("metadata-default-time-range", "lookups without a start and an end read all data"),
+    ("metadata-relabeling", "metric_relabel_configs see no metadata"),
+    ("muted-alerts-in-nflog", "the notification log does not record which alerts were muted"),
+    ("promql-native-histograms-as-classic", "_bucket, _sum and _count select only stored series"),
+    ("st-synthesis", "counters are stored as they are exposed"),
+];
+
 /// The result of parsing a list of feature names.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ParsedFeatures {
     pub(super) features: Vec<String>,
-    /// The names that are not recognized.
-    pub(super) unknown: Vec<String>,
     /// One warning for each name that has no effect.
     pub(super) warnings: Vec<String>,
 }
 
 /// Parses a comma-separated list of feature names.
-pub(super) fn choose(text: &str) -> ParsedFeatures {
+pub(super) fn choose(text: &str) -> Result<ParsedFeatures, String> {
     let mut chosen = ParsedFeatures::default();
     for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-        let without_effect = WITHOUT_EFFECT.iter().find(|(known, _)| *known == name);
+        let note_in = |table: &[(&str, &'static str)]| table.iter().find(|(known, _)| *known == name).map(|row| row.1);
         if FEATURES.contains(&name) {
             chosen.features.push(name.to_owned());
         } else if ALWAYS_ON.contains(&name) {
             chosen.warnings.push(format!("--enable-feature={name} has no effect: it is always on"));
-        } else if let Some((_, reason)) = without_effect {
+        } else if let Some(reason) = note_in(WITHOUT_EFFECT) {
             chosen.warnings.push(format!("--enable-feature={name} has no effect: {reason}"));
+        } else if let Some(instead) = note_in(MISSING) {
+            let advice = format!("remove it to accept that {instead}");
+            return Err(format!("Pharos does not implement {name}, which changes results; {advice}"));
         } else {
-            chosen.unknown.push(name.to_owned());
+            return Err(format!("unknown feature {name}; correct or remove it (--help lists the features)"));
         }
     }
-    chosen
+    Ok(chosen)
 }
 
 #[cfg(test)]
@@ -103,24 +114,35 @@ mod tests {
     use super::super::table::FLAGS;
     use super::*;
 
-    /// The names that `--help` of Prometheus 3.16 lists.
-    const OF_PROMETHEUS: &str = "concurrent-rule-eval, created-timestamp-zero-ingestion, delayed-compaction, exemplar-storage, \
-        extra-scrape-metrics, histograms-st-encoding, memory-snapshot-on-shutdown, metadata-wal-records, old-ui, openmetrics2, \
-        otlp-deltatocumulative, otlp-native-delta-ingestion, promql-binop-fill-modifiers, promql-delayed-name-removal, \
-        promql-experimental-functions, promql-per-step-stats, promql-unquoted-utf8-names, query-cost, search-api, st-storage, \
-        st-synthesis, type-and-unit-labels, use-start-timestamps, use-uncached-io, xor2-encoding, zstd-scrape";
+    /// The names that Prometheus 3.17 accepts.
+    const OF_PROMETHEUS: &str = "auto-recording-metadata auto-reload-config concurrent-rule-eval \
+        created-timestamp-zero-ingestion delayed-compaction exemplar-storage extra-scrape-metrics fast-startup \
+        histograms-st-encoding memory-snapshot-on-shutdown metadata-default-time-range metadata-relabeling \
+        metadata-wal-records native-histograms old-ui ooo-native-histograms openmetrics2 otlp-deltatocumulative \
+        otlp-native-delta-ingestion promql-binop-fill-modifiers promql-delayed-name-removal promql-duration-expr \
+        promql-experimental-functions promql-extended-range-selectors promql-native-histograms-as-classic \
+        promql-per-step-stats promql-unquoted-utf8-names query-cost search-api st-storage st-synthesis \
+        type-and-unit-labels use-start-timestamps use-uncached-io xor2-encoding zstd-scrape";
 
-    /// The names that `--help` of Alertmanager 0.34 lists.
-    const OF_THE_ALERTMANAGER: &str = "alert-names-in-metrics, receiver-name-in-metrics, group-key-in-metrics, classic-mode, \
-        utf8-strict-mode, auto-gomemlimit, event-recorder";
+    /// The names that Alertmanager 0.35 accepts.
+    const OF_THE_ALERTMANAGER: &str = "alert-names-in-metrics receiver-name-in-metrics group-key-in-metrics classic-mode \
+        utf8-strict-mode auto-gomemlimit event-recorder muted-alerts-in-nflog";
 
     #[test]
-    fn every_feature_of_prometheus_and_of_the_alertmanager_is_known() {
-        for names in [OF_PROMETHEUS, OF_THE_ALERTMANAGER] {
-            let chosen = choose(names);
-            assert_eq!(chosen.unknown, [""; 0]);
-            assert_eq!(chosen.features.len() + chosen.warnings.len(), names.split(',').count());
+    fn every_feature_of_prometheus_and_of_the_alertmanager_is_in_exactly_one_table() {
+        let explained = WITHOUT_EFFECT.iter().chain(MISSING).map(|(name, _)| name);
+        let known: Vec<_> = FEATURES.iter().chain(ALWAYS_ON).chain(explained).copied().collect();
+        for name in OF_PROMETHEUS.split(' ').chain(OF_THE_ALERTMANAGER.split(' ')) {
+            assert_eq!(known.iter().filter(|known| **known == name).count(), 1, "{name}");
         }
+    }
+
+    #[test]
+    fn missing_and_unknown_features_are_refused() {
+        let error = choose("st-storage,st-synthesis").unwrap_err();
+        assert!(error.starts_with("Pharos does not implement st-synthesis, which changes results"), "{error}");
+        let error = choose("st-storage,nope").unwrap_err();
+        assert!(error.starts_with("unknown feature nope;"), "{error}");
     }
 
     #[test]
@@ -133,8 +155,8 @@ mod tests {
 
     #[test]
     fn features_without_effect_cause_a_warning_with_the_reason() {
-        let chosen = choose("nope,promql-extended-range-selectors, old-ui,st-storage");
-        assert_eq!((chosen.unknown, chosen.features), (vec!["nope".to_owned()], vec!["st-storage".to_owned()]));
+        let chosen = choose("promql-extended-range-selectors, old-ui,st-storage,").unwrap();
+        assert_eq!(chosen.features, ["st-storage"]);
         let warnings = [
             "--enable-feature=promql-extended-range-selectors has no effect: it is always on",
             "--enable-feature=old-ui has no effect: there is only one web UI",

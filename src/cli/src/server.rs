@@ -51,9 +51,6 @@ fn serve(flags: Result<ServerFlags, FlagError>, manual: &'static Manual) -> anyh
     for warning in &flags.warnings {
         warn!("{warning}");
     }
-    for option in &flags.unknown_features {
-        warn!(option, "Unknown option for --enable-feature");
-    }
     if let Some(value) = std::env::var("TZ").ok().filter(|value| local_zone::find(Some(value)).is_none()) {
         warn!(value, "TZ names no known time zone, so local times are in UTC");
     }

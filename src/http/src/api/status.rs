@@ -45,9 +45,7 @@ pub(crate) async fn flags(State(app): State<Arc<App>>) -> Response {
 /// Returns the warnings that were logged when the flags and the configuration were read. Most are about settings that
 /// have no effect.
 pub(crate) async fn warnings(State(app): State<Arc<App>>) -> Response {
-    let unknown = app.flags.unknown_features.iter().map(|name| format!("--enable-feature={name} is not known"));
-    let flags: Vec<_> = app.flags.warnings.iter().cloned().chain(unknown).collect();
-    success(&json!({"flags": flags, "config": app.config().loaded.warnings}))
+    success(&json!({"flags": app.flags.warnings, "config": app.config().loaded.warnings}))
 }
 
 pub(crate) async fn build_info(below_mimir: Option<Extension<BelowMimir>>) -> Response {

@@ -13,9 +13,9 @@ const SCALE_MIN: i32 = -4;
 const SCALE_MAX: i32 = 8;
 /// The schema of native histograms with custom buckets.
 const CUSTOM_BOUNDS: i64 = -53;
-/// The zero threshold of all converted histograms. The point's own threshold is ignored, because it has a different
-/// meaning.
-const ZERO_THRESHOLD: f64 = 1e-128;
+/// The zero threshold of points that have none. Their stored series have this one, and queries take a threshold that
+/// falls for a counter reset.
+const ZERO_THRESHOLD_DEFAULT: f64 = 1e-128;
 /// Maximum number of consecutive empty buckets within a span. A longer run starts a new span.
 const EMPTY_BUCKETS_MAX: i64 = 2;
 /// The `ResetHint` of gauge histograms.
@@ -45,7 +45,8 @@ pub(super) fn put_exponential(out: &mut Vec<u8>, point: &Point<'_>, is_delta: bo
         Layout::new(buckets.counts.iter().enumerate().map(|(at, count)| (index(at), *count)))
     };
     let mut fields = common_fields(point, i64::from(point.scale.min(SCALE_MAX)), is_delta);
-    put_double(&mut fields, 5, ZERO_THRESHOLD);
+    let zero_threshold = if point.zero_threshold > 0.0 { point.zero_threshold } else { ZERO_THRESHOLD_DEFAULT };
+    put_double(&mut fields, 5, zero_threshold);
     put_varint(&mut fields, 6, point.zero_count);
     side(&point.negative).put(&mut fields, 8, 9);
     side(&point.positive).put(&mut fields, 11, 12);

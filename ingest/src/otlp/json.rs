@@ -96,6 +96,7 @@ const EXPONENTIAL_POINTS: Type = List(&Message(&[
     ("negative", 9, BUCKETS),
     ("flags", 10, Unsigned),
     ("exemplars", 11, EXEMPLARS),
+    ("zeroThreshold", 14, Double),
 ]));
 const SUMMARY_POINTS: Type = List(&Message(&[
     ("attributes", 7, ATTRIBUTES),

@@ -141,6 +141,7 @@ pub(super) struct Point<'a> {
     /// The scale of an exponential histogram. The fields below also belong to exponential histograms.
     pub(super) scale: i32,
     pub(super) zero_count: u64,
+    pub(super) zero_threshold: f64,
     pub(super) positive: Buckets,
     pub(super) negative: Buckets,
 }
@@ -168,6 +169,7 @@ enum Part {
     Quantile,
     Scale,
     ZeroCount,
+    ZeroThreshold,
     Positive,
     Negative,
     Other,
@@ -191,6 +193,7 @@ fn part(kind: Kind, field: u32) -> Part {
         (ExponentialHistogram, 7) => Part::ZeroCount,
         (ExponentialHistogram, 8) => Part::Positive,
         (ExponentialHistogram, 9) => Part::Negative,
+        (ExponentialHistogram, 14) => Part::ZeroThreshold,
         (Summary, 6) => Part::Quantile,
         _ => Part::Other,
     }
@@ -214,6 +217,7 @@ impl<'a> Point<'a> {
                 Part::Count => self.count = fixed(&mut fields, tag)?,
                 Part::Sum => self.sum = Some(f64::from_bits(fixed(&mut fields, tag)?)),
                 Part::ZeroCount => self.zero_count = fixed(&mut fields, tag)?,
+                Part::ZeroThreshold => self.zero_threshold = f64::from_bits(fixed(&mut fields, tag)?),
                 Part::Flags => {
                     tag.expect(VARINT)?;
                     self.flags = fields.varint()?;
@@ -244,6 +248,7 @@ impl<'a> Point<'a> {
     fn clear(&mut self) {
         (self.start_ns, self.time_ns, self.flags) = (0, 0, 0);
         (self.value, self.count, self.sum, self.scale, self.zero_count) = (0.0, 0, None, 0, 0);
+        self.zero_threshold = 0.0;
         self.attributes.clear();
         self.exemplars.clear();
         self.counts.clear();

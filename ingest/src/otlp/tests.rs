@@ -261,6 +261,24 @@ async fn values_of_every_kind_are_texts() {
 }
 
 #[tokio::test]
+async fn an_exponential_histogram_keeps_its_zero_threshold() {
+    let buckets = r#""count": 10, "zeroCount": 6, "positive": {"offset": 1, "bucketCounts": [4]}"#;
+    let other = r#"{"key": "other", "value": {"intValue": 1}}"#;
+    let points =
+        format!(r#"{{{TIME}, {buckets}, "zeroThreshold": 1}}, {{{TIME}, {buckets}, "attributes": [{other}]}}"#);
+    let metric = format!(
+        r#"{{"name": "e", "exponentialHistogram": {{"aggregationTemporality": 2, "dataPoints": [{points}]}}}}"#
+    );
+    let bench = Bench::new(|_| {});
+    bench.json(&with(&metric)).await.unwrap();
+    let expected = [
+        r#"{__name__="e", other="1"} 0 Unknown {count:10, sum:0, [-1e-128,1e-128]:6, (2,4]:4} @0"#,
+        r#"{__name__="e"} 0 Unknown {count:10, sum:0, [-1,1]:6, (2,4]:4} @0"#,
+    ];
+    assert_eq!(bench.stored(), expected);
+}
+
+#[tokio::test]
 async fn untranslatable_points_are_rejected_and_the_rest_is_stored() {
     let sum = |temporality: &str| {
         format!(

@@ -279,6 +279,21 @@ async fn an_exponential_histogram_keeps_its_zero_threshold() {
 }
 
 #[tokio::test]
+async fn identifying_attributes_alone_make_a_target_info_if_they_are_kept() {
+    let resource = r#"{"attributes": [{"key": "service.name", "value": {"stringValue": "s"}}]}"#;
+    let metric = gauge("m", "", r#""asInt": 1"#);
+    let body =
+        format!(r#"{{"resourceMetrics": [{{"resource": {resource}, "scopeMetrics": [{{"metrics": [{metric}]}}]}}]}}"#);
+    for (keeps, expected) in
+        [(false, &[][..]), (true, &[r#"{__name__="target_info", job="s", service_name="s"} 1 @0"#])]
+    {
+        let bench = Bench::new(|config| config.keep_identifying_resource_attributes = keeps);
+        bench.json(&body).await.unwrap();
+        assert_eq!(bench.stored()[1..], *expected);
+    }
+}
+
+#[tokio::test]
 async fn untranslatable_points_are_rejected_and_the_rest_is_stored() {
     let sum = |temporality: &str| {
         format!(

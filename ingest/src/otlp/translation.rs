@@ -411,13 +411,13 @@ impl<'a> Part<'a, '_> {
     ) -> Result<(), Stop> {
         let times = span.times(self.settings.lookback);
         let has_key = |key: &&str| attributes.iter().any(|(name, _)| *name == key.as_bytes());
-        // With only identifying attributes, `target_info` would add nothing to the other series.
-        if times.is_empty() || attributes.len() == IDENTIFYING.iter().filter(|key| has_key(key)).count() {
+        let keeps_all = self.settings.config.keep_identifying_resource_attributes;
+        let ignored: &[&str] = if keeps_all { &[] } else { &IDENTIFYING };
+        // Without an attribute of its own, `target_info` would add nothing to the other series.
+        if times.is_empty() || attributes.len() == ignored.iter().filter(|key| has_key(key)).count() {
             return Ok(());
         }
 
-        let keeps_all = self.settings.config.keep_identifying_resource_attributes;
-        let ignored: &[&str] = if keeps_all { &[] } else { &IDENTIFYING };
         let labels = &mut self.buffers.labels;
         match labels.build(attributes, target, &self.namer, ignored, "") {
             Ok(()) => {}

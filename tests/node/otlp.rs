@@ -62,7 +62,7 @@ fn the_configuration_in_force_names_series() {
 #[test]
 fn refusals_have_the_status_and_text_of_prometheus_in_the_format_of_the_request() {
     let node = Node::start(NO_SCRAPES, &[]);
-    let unspecified = gauge("d").replace("gauge", "sum");
+    let unnamed = gauge("").replace(r#""unit": "s", "#, "");
     for (header, body, status, text) in [
         (
             ("content-type", "text/plain"),
@@ -72,7 +72,7 @@ fn refusals_have_the_status_and_text_of_prometheus_in_the_format_of_the_request(
         ),
         (PROTOBUF, &REQUEST[..100], 400, "protobuf: "),
         (JSON, &b"{"[..], 400, "json: EOF while parsing an object"),
-        (JSON, unspecified.as_bytes(), 500, "invalid temporality and type combination for metric \"d\""),
+        (JSON, unnamed.as_bytes(), 500, "normalization for metric \"\" resulted in empty name"),
     ] {
         let (head, body) = exchange(&format!("POST {PATH} HTTP/1.1"), &node.address, &[header], body).unwrap();
         assert!(head.starts_with(&format!("http/1.1 {status}")), "{head}");

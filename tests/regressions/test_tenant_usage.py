@@ -128,7 +128,8 @@ def test_otlp_and_requests_that_are_refused_as_a_whole_have_an_owner(group, phar
     assert [push(server, "fast", series("m", [now()])) for _ in range(2)] == [204, 429]
     assert push(server, "garbled", b"\xff") == 400
     assert server.ask("POST", "/api/v1/write", b"", WRITE_HEADERS | {"X-Scope-OrgID": "large", "Content-Length": str(1 << 30)})[0] == 413
-    assert server.ask("POST", "/otlp/v1/metrics", export, {"Content-Type": "application/json", "X-Scope-OrgID": "otel"})[0] == 500
+    status, body = server.ask("POST", "/otlp/v1/metrics", export, {"Content-Type": "application/json", "X-Scope-OrgID": "otel"})
+    assert (status, json.loads(body)["partialSuccess"]["rejectedDataPoints"]) == (200, 1)
 
     listed = {it["tenant"]: (it["reason"], it["samples"], it["series"]) for it in server.data("/api/v1/status/refusals")}
     whole = {"fast": "rate_limit", "garbled": "bad_request", "large": "too_large"}

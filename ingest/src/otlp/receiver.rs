@@ -48,9 +48,10 @@ pub enum ExportError {
     Header(String),
     #[error("json: {0}")]
     Json(serde_json::Error),
-    /// Some points could not be translated to series. The others were stored.
+    /// Some points could not be translated to series. The others were stored. Unless `is_failure` is set, the
+    /// response is a partial success.
     #[error("{first} ({refused} of {points} data points refused, the others are stored)")]
-    Untranslated { first: String, refused: usize, points: usize },
+    Untranslated { first: String, refused: usize, points: usize, is_failure: bool },
     #[error(transparent)]
     Write(#[from] WriteError),
 }
@@ -60,8 +61,9 @@ impl ExportError {
     pub fn status(&self) -> StatusCode {
         match self {
             Self::Header(_) | Self::Json(_) => StatusCode::BAD_REQUEST,
-            // Prometheus responds with this status, so its users expect it.
-            Self::Untranslated { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+            // Prometheus responds with these statuses, so its users expect them.
+            Self::Untranslated { is_failure: true, .. } => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Untranslated { is_failure: false, .. } => StatusCode::OK,
             Self::Write(error) => error.status(),
         }
     }
@@ -168,7 +170,12 @@ impl Admission {
                 let series = refused.metric.clone().unwrap_or_default();
                 let example = RefusedSamples { count: refused.points, message: first.clone(), series };
                 self.permit.report_refused(UNTRANSLATED, example);
-                Err(ExportError::Untranslated { first, refused: refused.points, points })
+                let is_failure = refused.is_failure;
+                // A partial success promises that all other points are stored.
+                if !is_failure {
+                    total.write_result()?;
+                }
+                Err(ExportError::Untranslated { first, refused: refused.points, points, is_failure })
             }
             None => Ok(total.write_result()?),
         }

@@ -304,18 +304,24 @@ async fn untranslatable_points_are_rejected_and_the_rest_is_stored() {
         r#"{{"name": "e", "exponentialHistogram": {{"aggregationTemporality": 2, "dataPoints": [{{{TIME}, "scale": -5}}]}}}}"#
     );
     let unnamed = gauge("m", r#"{"key": "", "value": {"stringValue": "x"}}"#, r#""asInt": 1"#);
-    for (metric, reason) in [
-        (sum("0"), r#"invalid temporality and type combination for metric "d""#),
-        (coarse, "cannot convert exponential to native histogram. Scale must be >= -4, was -5"),
-        (gauge("", "", r#""asInt": 1"#), r#"normalization for metric "" resulted in empty name"#),
-        (unnamed, "label name is empty"),
+    for (metric, status, reason) in [
+        (sum("0"), 200, r#"invalid temporality and type combination for metric "d""#),
+        (coarse, 500, "cannot convert exponential to native histogram. Scale must be >= -4, was -5"),
+        (gauge("", "", r#""asInt": 1"#), 500, r#"normalization for metric "" resulted in empty name"#),
+        (unnamed, 500, "label name is empty"),
     ] {
         let bench = Bench::new(|_| {});
         let error = bench.json(&with(&[&metric, &gauge("good", "", r#""asInt": 1"#)[..]].join(","))).await.unwrap_err();
         assert_eq!(error.to_string(), format!("{reason} (1 of 2 data points refused, the others are stored)"));
-        assert_eq!((error.status().as_u16(), error.retry_after()), (500, None));
+        assert_eq!((error.status().as_u16(), error.retry_after()), (status, None));
         assert_eq!(bench.stored(), [r#"{__name__="good"} 1 @0"#]);
     }
+
+    // A partial success does not hide a point that the store has rejected.
+    let bench = Bench::new(|_| {});
+    bench.store.0.lock().refused = Some(1.0);
+    let error = bench.json(&with(&[sum("0"), gauge("late", "", r#""asInt": 1"#)].join(","))).await.unwrap_err();
+    assert_eq!(error.status().as_u16(), 400);
 }
 
 #[tokio::test]

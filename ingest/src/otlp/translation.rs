@@ -67,6 +67,8 @@ pub(super) struct RejectedPoints {
     pub(super) first: Option<String>,
     /// The name of the first metric that has such a point.
     pub(super) metric: Option<String>,
+    /// Whether the request fails. It does not if the points only lack a temporality.
+    pub(super) is_failure: bool,
 }
 
 /// The reason why a part ends before the end of the request.
@@ -266,6 +268,12 @@ impl<'a> Part<'a, '_> {
             (false, false) => {}
         }
 
+        if data.temporality == Temporality::Unspecified && !matches!(data.kind, Kind::Gauge | Kind::Summary) {
+            let name = pharos_model::labels::quote(&metric.name);
+            let reason = format!("invalid temporality and type combination for metric {name}");
+            return self.each_point(&data, |part, _| part.skip(1, &reason));
+        }
+
         let prepared = self.name_of(&metric, &data).and_then(|name| {
             let shared = shared.as_ref().map_err(|error| error.to_string())?;
             Ok((name, shared))
@@ -309,16 +317,6 @@ impl<'a> Part<'a, '_> {
 
     /// Returns the translated name of a metric, or the reason why the metric is rejected.
     fn name_of(&self, metric: &Metric<'_>, data: &Data<'_>) -> Result<String, String> {
-        let is_counted = !matches!(data.kind, Kind::Gauge | Kind::Summary);
-        let is_taken = match data.temporality {
-            Temporality::Cumulative => true,
-            Temporality::Delta => self.settings.takes_deltas,
-            Temporality::Unspecified => false,
-        };
-        if is_counted && !is_taken {
-            let name = pharos_model::labels::quote(&metric.name);
-            return Err(format!("invalid temporality and type combination for metric {name}"));
-        }
         let suffix = match data.kind {
             Kind::Gauge => Suffix::Gauge,
             Kind::Sum if data.is_monotonic => Suffix::Total,
@@ -382,6 +380,13 @@ impl<'a> Part<'a, '_> {
 
     #[cold]
     fn refuse(&mut self, points: usize, reason: impl Display) -> Result<(), Stop> {
+        self.state.refused.is_failure = true;
+        self.skip(points, reason)
+    }
+
+    /// Leaves out points without failing the request.
+    #[cold]
+    fn skip(&mut self, points: usize, reason: impl Display) -> Result<(), Stop> {
         self.state.refused.points += points;
         self.state.refused.first.get_or_insert_with(|| reason.to_string());
         Ok(())

@@ -8,7 +8,6 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::otlp::{Admission, ExportError, ExportHeaders, Format};
 use pharos_ingest::receive::{WriteError, WriteSummary};
-use prost::Message as _;
 use serde::Serialize;
 
 use super::authorization::Authorized;
@@ -32,7 +31,7 @@ pub(crate) async fn export(State(state): State<HttpState>, authorized: Authorize
     };
 
     match store(&state, &sender, body).await {
-        Ok(format) => success(format),
+        Ok(response) => response,
         Err(rejection) => {
             rejection.record(&sender);
             rejection.respond(format_of(&sender.request.headers))
@@ -40,13 +39,30 @@ pub(crate) async fn export(State(state): State<HttpState>, authorized: Authorize
     }
 }
 
-/// Returns an empty `ExportMetricsServiceResponse`.
-fn success(format: Format) -> Response {
+/// An `ExportMetricsServiceResponse`.
+#[derive(prost::Message, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ExportResponse {
+    #[prost(message, optional, tag = "1")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partial_success: Option<PartialSuccess>,
+}
+
+#[derive(prost::Message, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PartialSuccess {
+    #[prost(int64, tag = "1")]
+    rejected_data_points: i64,
+    #[prost(string, tag = "2")]
+    error_message: String,
+}
+
+fn encoded(format: Format, message: &(impl prost::Message + Serialize)) -> Response {
     let (media_type, body) = match format {
-        Format::Protobuf => (PROTOBUF, ""),
-        Format::Json => (JSON, "{}"),
+        Format::Protobuf => (PROTOBUF, message.encode_to_vec()),
+        Format::Json => (JSON, serde_json::to_vec(message).expect("a response is plain data")),
     };
-    ([(header::CONTENT_TYPE, HeaderValue::from_static(media_type))], body).into_response()
+    ([(header::CONTENT_TYPE, media_type)], body).into_response()
 }
 
 /// The reason why an export was rejected.
@@ -61,7 +77,7 @@ async fn store(
     HttpState { app, bodies, .. }: &HttpState,
     sender: &Arc<Sender>,
     body: Body,
-) -> Result<Format, Rejection> {
+) -> Result<Response, Rejection> {
     let tenant = &sender.tenant;
     let text = |name| sender.request.headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
@@ -78,7 +94,14 @@ async fn store(
     let charge = RateCharge::new(&app.node, tenant, admission.submitted());
     let written = admission.with_memory(body.memory()).write(body.bytes.clone()).await;
     charge.finish(stored_samples(&written));
-    written.map(|_| format).map_err(Rejection::Export)
+    let partial_success = match written {
+        Ok(_) => None,
+        Err(ref error @ ExportError::Untranslated { refused, is_failure: false, .. }) => {
+            Some(PartialSuccess { rejected_data_points: refused as i64, error_message: error.to_string() })
+        }
+        Err(error) => return Err(Rejection::Export(error)),
+    };
+    Ok(encoded(format, &ExportResponse { partial_success }))
 }
 
 /// Returns the number of samples that an export has stored, or `None` if it failed as a whole. If some points were not
@@ -122,18 +145,17 @@ impl Rejection {
     }
 
     /// Builds the response in the format of the request. A partly rejected request gets an error status, as in
-    /// Prometheus, rather than 200 with `partial_success`, because 200 promises that every point is stored.
+    /// Prometheus, rather than 200 with `partial_success`, which few senders look at.
     fn respond(self, format: Option<Format>) -> Response {
         let (status, retry_after, message) = match self {
             Self::Tenant(error) => (error.status(), error.retry_after, error.message),
             Self::Body(error) => (error.status(), error.retry_after(), error.to_string()),
             Self::Export(error) => (error.status(), error.retry_after(), error.to_string()),
         };
-        let (media_type, body) = match format {
-            Some(Format::Protobuf) => (PROTOBUF, Status { message }.encode_to_vec()),
-            Some(Format::Json) => (JSON, serde_json::to_vec(&Status { message }).expect("a status is plain data")),
-            None => ("text/plain; charset=utf-8", format!("{message}\n").into_bytes()),
+        let body = match format {
+            Some(format) => encoded(format, &Status { message }),
+            None => format!("{message}\n").into_response(),
         };
-        with_retry_after((status, [(header::CONTENT_TYPE, media_type)], body).into_response(), retry_after)
+        with_retry_after((status, body).into_response(), retry_after)
     }
 }

@@ -5,6 +5,7 @@
 
 use pharos_model::binary::unzigzag;
 use pharos_model::histogram::integer::IntegerHistogram;
+use pharos_model::histogram::packed::PackError;
 use pharos_model::histogram::{HistogramError, Span};
 use pharos_model::sample::is_stale;
 use pharos_model::{CounterResetHint, FloatHistogram};
@@ -61,6 +62,19 @@ impl Side {
         self.spans.is_empty()
     }
 
+    /// Checks that the indexes of all buckets and of their neighbours fit into 32 bits.
+    fn check_indexes(&self) -> std::result::Result<(), NativeError> {
+        let mut end = 0;
+        for span in &self.spans {
+            let start = end + i64::from(span.offset);
+            end = start + i64::from(span.length);
+            if start <= i64::from(i32::MIN) || end > i64::from(i32::MAX) {
+                return Err(NativeError::Index { start, length: span.length });
+            }
+        }
+        Ok(())
+    }
+
     /// Reads a `BucketSpan`.
     pub(crate) fn read_span(&mut self, fields: &mut Reader<'_>, tag: Tag) -> Result<()> {
         tag.expect(BYTES)?;
@@ -68,7 +82,8 @@ impl Side {
         let mut fields = fields.message(tag.field)?;
         while let Some(tag) = fields.tag()? {
             match tag.field {
-                1 => span.offset = signed(&mut fields, tag)? as i32,
+                // A translated OTLP offset can exceed 32 bits, and must not wrap around to a valid index.
+                1 => span.offset = signed(&mut fields, tag)?.clamp(i32::MIN.into(), i32::MAX.into()) as i32,
                 2 => {
                     tag.expect(VARINT)?;
                     span.length = fields.varint()? as u32;
@@ -123,6 +138,17 @@ pub(crate) enum Native {
     StalenessMarker,
 }
 
+/// The reason why a histogram cannot be stored.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NativeError {
+    #[error("span of {length} buckets from index {start} is out of range")]
+    Index { start: i64, length: u32 },
+    #[error(transparent)]
+    Invalid(#[from] HistogramError),
+    #[error(transparent)]
+    Pack(#[from] PackError),
+}
+
 impl NativeParts {
     /// Returns whether any native field is set, as opposed to the empty native fields of a classic histogram.
     pub(crate) fn is_any(&self) -> bool {
@@ -137,10 +163,13 @@ impl NativeParts {
     }
 
     /// Builds the histogram and validates it as Prometheus does. `is_float` selects the float or the integer counts.
-    pub(crate) fn finish(self, is_float: bool) -> std::result::Result<Native, HistogramError> {
+    pub(crate) fn finish(self, is_float: bool) -> std::result::Result<Native, NativeError> {
         if is_stale(self.sum) {
             return Ok(Native::StalenessMarker);
         }
+        self.positive.check_indexes()?;
+        self.negative.check_indexes()?;
+
         let (mut histogram, total) = if is_float {
             (self.into_float(), Ok(()))
         } else {

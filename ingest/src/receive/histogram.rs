@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
-use pharos_model::histogram::packed::{PackError, PackedHistogram};
+use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::sample::stale_nan;
 use pharos_model::{CounterResetHint, Sample, TimestampMs};
 
-use crate::native_histogram::{Native, NativeParts, read_floats, signed};
+use crate::native_histogram::{Native, NativeError, NativeParts, read_floats, signed};
 use crate::wire::{FIXED64, Reader, Tag, VARINT, WireError};
 
 /// One histogram, not yet validated.
@@ -61,7 +61,7 @@ impl RequestHistogram {
     }
 
     /// Validates the histogram and converts it to its stored form.
-    pub(super) fn into_stored(self) -> Result<StoredSample, PackError> {
+    pub(super) fn into_stored(self) -> Result<StoredSample, NativeError> {
         Ok(match self.parts.finish(self.is_float)? {
             Native::StalenessMarker => (Sample { ts: self.ts, value: stale_nan() }, None),
             Native::Histogram(histogram) => {

@@ -638,6 +638,22 @@ async fn native_histograms_are_stored_beside_floats() {
 }
 
 #[tokio::test]
+async fn a_histogram_with_buckets_beyond_the_range_of_indexes_is_refused() {
+    let bench = Bench::with(|_| {});
+    for offsets in [[i32::MAX, 0], [1 << 30, 1 << 30], [i32::MIN, 0]] {
+        let spans = offsets.map(|offset| BucketSpan { offset, length: 1 }).to_vec();
+        let empty = Histogram { count_int: 2, timestamp: NOW_MS, ..Histogram::default() };
+        let positive = Histogram { positive_spans: spans.clone(), positive_deltas: vec![1, 0], ..empty.clone() };
+        let negative = Histogram { negative_spans: spans, negative_deltas: vec![1, 0], ..empty };
+        for histogram in [positive, negative] {
+            let sent = request(vec![TimeSeries { histograms: vec![histogram], ..series(&[("__name__", "h")], &[]) }]);
+            let error = bench.send(&sent).await.unwrap_err();
+            assert!(error.status().as_u16() == 400 && error.to_string().contains("is out of range"), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn histograms_without_end_are_refused() {
     let bench = Bench::with(|config| config.limits.histogram_counts_max = 100);
     let histogram = Histogram {

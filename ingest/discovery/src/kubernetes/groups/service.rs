@@ -25,7 +25,8 @@ pub(super) fn group(service: &Service, reader: &Reader<'_>) -> TargetGroup {
             _ => target.set("service_cluster_ip", &spec.cluster_ip),
         }
         if &*spec.service_type == "LoadBalancer" {
-            target.set("service_loadbalancer_ip", &load_balancer_ips(service));
+            target.set("service_loadbalancer_ip", &spec.load_balancer_ip);
+            target.set("service_loadbalancer_ips", &load_balancer_ips(service));
         }
         add(&mut group, address(&format!("{}.{}.svc", meta.name, meta.namespace), port.port), &target);
     }
@@ -41,9 +42,9 @@ pub(super) fn common_labels(service: &Service) -> MetaLabels {
     labels
 }
 
-/// Returns the assigned load balancer IPs, or else the requested one.
+/// Returns the assigned load balancer IPs, with a comma before and after each.
 fn load_balancer_ips(service: &Service) -> String {
     let found = service.status.load_balancer.ingress.iter().map(|ingress| &*ingress.ip);
     let found: Vec<&str> = found.filter(|ip| !ip.is_empty()).collect();
-    if found.is_empty() { service.spec.load_balancer_ip.to_string() } else { found.join(",") }
+    if found.is_empty() { String::new() } else { format!(",{},", found.join(",")) }
 }

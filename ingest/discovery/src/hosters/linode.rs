@@ -87,10 +87,10 @@ fn target(config: &LinodeSdConfig, instance: &Value, ips: &[Value], ranges: &[Va
         labels.set(&format!("{name}_rdns"), &address.name);
     }
 
-    for name in ["disk", "memory", "transfer"] {
-        // The API reports these sizes in MB.
+    // The API reports the transfer quota in GB, and the other sizes in MB.
+    for (name, unit_bytes) in [("disk", 1 << 20), ("memory", 1 << 20), ("transfer", 1 << 30)] {
         let size = instance.pointer(&format!("/specs/{name}")).and_then(Value::as_u64).unwrap_or(0);
-        labels.set(&format!("specs_{name}_bytes"), size << 20);
+        labels.set(&format!("specs_{name}_bytes"), size.saturating_mul(unit_bytes));
     }
 
     let has_backups = text(instance, "/backups/enabled") == "true";

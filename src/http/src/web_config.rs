@@ -85,6 +85,8 @@ pub enum WebConfigError {
     Header(String),
     #[error("invalid value for {name}. Expected one of: {allowed:?}, but got: {value:?}")]
     HeaderValue { name: String, value: String, allowed: &'static [&'static str] },
+    #[error("invalid value for {name}: a header cannot contain the character U+{:04X}", u32::from(*.found))]
+    HeaderCharacter { name: String, found: char },
     #[error("basic_auth_users: the password of {user:?} is not a bcrypt hash")]
     PasswordHash { user: String },
     #[error("rate_limit: interval: {0}")]
@@ -139,13 +141,15 @@ fn headers(given: &BTreeMap<String, String>) -> Result<HeaderMap, WebConfigError
     for (name, value) in given {
         let known = HEADERS.iter().find(|(known, _)| known == name);
         let &(_, allowed) = known.ok_or_else(|| WebConfigError::Header(name.clone()))?;
-        let refused = || WebConfigError::HeaderValue { name: name.clone(), value: value.clone(), allowed };
         if !allowed.is_empty() && !allowed.contains(&value.as_str()) {
-            return Err(refused());
+            return Err(WebConfigError::HeaderValue { name: name.clone(), value: value.clone(), allowed });
+        }
+        if let Some(found) = value.chars().find(|c| !matches!(c, ' '..='~' | '\t')) {
+            return Err(WebConfigError::HeaderCharacter { name: name.clone(), found });
         }
         if !value.is_empty() {
             let name = HeaderName::try_from(name).map_err(|_| WebConfigError::Header(name.clone()))?;
-            headers.insert(name, HeaderValue::from_str(value).map_err(|_| refused())?);
+            headers.insert(name, HeaderValue::from_str(value).expect("the value is printable ASCII"));
         }
     }
     Ok(headers)
@@ -189,6 +193,10 @@ mod tests {
             (
                 "http_server_config: {headers: {X-Frame-Options: all}}",
                 "invalid value for X-Frame-Options. Expected one of: [\"deny\", \"sameorigin\"], but got: \"all\"",
+            ),
+            (
+                "http_server_config: {headers: {Content-Security-Policy: \"default-src\u{a0}'self'\"}}",
+                "invalid value for Content-Security-Policy: a header cannot contain the character U+00A0",
             ),
             ("rate_limit: {interval: soon}", "rate_limit: interval: "),
             ("tls_server_config: {cert_file: a}", "missing one of key or key_file"),

@@ -79,6 +79,8 @@ struct Entry {
     /// Whether the series has not appeared in any committed scrape yet.
     is_new: bool,
     missed_scrapes: u8,
+    /// See [`LineCache::tag`].
+    tag: u16,
 }
 
 impl Entry {
@@ -149,6 +151,15 @@ impl LineCache {
         self.entries[slot.0 as usize].is_new
     }
 
+    /// Returns the number that the caller has stored with a series, or 0.
+    pub fn tag(&self, slot: Slot) -> u16 {
+        self.entries[slot.0 as usize].tag
+    }
+
+    pub fn set_tag(&mut self, slot: Slot, tag: u16) {
+        self.entries[slot.0 as usize].tag = tag;
+    }
+
     fn find(&self, hash: u128) -> Option<usize> {
         let found = self.by_hash.find(hash as u64, |at| self.entries[*at as usize].hash == hash);
         found.map(|at| *at as usize)
@@ -169,6 +180,7 @@ impl LineCache {
             seen_now: false,
             is_new: true,
             missed_scrapes: 0,
+            tag: 0,
         });
         self.by_hash.insert_unique(hash as u64, at, |at| entries[*at as usize].hash as u64);
         at as usize

@@ -1,11 +1,15 @@
 //! Caches the type, help and unit of the metric families that one target exposes, for the API. Its size is bounded
 //! regardless of what the target sends.
 
+use std::sync::Arc;
+
 use hashbrown::HashMap;
 use pharos_model::{Metadata, MetricType};
 
 /// Maximum number of families cached per target. Further families are ignored.
 pub const FAMILIES_MAX: usize = 10_000;
+/// Maximum number of origins per target. One line of each further origin is relabelled in every scrape.
+const ORIGINS_MAX: usize = 2 * FAMILIES_MAX;
 /// Maximum total size of one target's names, help texts and units, in bytes.
 const BYTES_MAX: usize = 2 << 20;
 /// Maximum length of a cached help text, unit or name, in bytes.
@@ -16,7 +20,9 @@ const SCRAPES_KEPT: u64 = 10;
 /// The metric metadata of one target.
 #[derive(Debug, Default)]
 pub struct MetadataCache {
-    families: HashMap<String, Entry>,
+    families: HashMap<Arc<str>, Entry>,
+    /// The families that relabelling has produced in this scrape and the one before it.
+    origins: HashMap<Origin, Link>,
     /// The total size of the names, help texts and units.
     bytes: usize,
     scrape: u64,
@@ -28,6 +34,27 @@ pub struct MetadataCache {
 #[derive(Debug)]
 struct Entry {
     metadata: Metadata,
+    seen_in: u64,
+}
+
+/// A metric family and its metadata.
+#[derive(Debug, Default)]
+pub(super) struct Family {
+    pub(super) name: String,
+    pub(super) metadata: Metadata,
+}
+
+/// Identifies the lines of one declared family that relabelling gives the same family.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Origin {
+    pub(super) declaration: u64,
+    pub(super) tag: u16,
+}
+
+#[derive(Debug)]
+struct Link {
+    /// `None` for lines without metadata.
+    family: Option<Arc<str>>,
     seen_in: u64,
 }
 
@@ -59,6 +86,31 @@ impl MetadataCache {
         }
     }
 
+    /// Sets the family that relabelling gives the lines of `origin`.
+    pub(super) fn set_stored(&mut self, origin: Origin, stored: Option<&Family>) {
+        let mut family = None;
+        if let Some(Family { name, metadata }) = stored {
+            self.set_type(name, metadata.metric_type);
+            self.set_help(name, &metadata.help);
+            self.set_unit(name, &metadata.unit);
+            let Some((cached, _)) = self.families.get_key_value(name.as_str()) else { return };
+            family = Some(Arc::clone(cached));
+        }
+        if self.origins.len() < ORIGINS_MAX {
+            self.origins.insert(origin, Link { family, seen_in: self.scrape });
+        }
+    }
+
+    /// Marks the family of `origin` as exposed in this scrape. Returns `false` if it must be set first.
+    pub(super) fn keep_stored(&mut self, origin: Origin) -> bool {
+        let Some(link) = self.origins.get_mut(&origin) else { return false };
+        link.seen_in = self.scrape;
+        if let Some(entry) = link.family.as_ref().and_then(|family| self.families.get_mut(family)) {
+            entry.seen_in = self.scrape;
+        }
+        true
+    }
+
     /// Adds the family if it is new and there is room. Returns whether it is in the cache.
     fn ensure_cached(&mut self, family: &str) -> bool {
         if self.families.contains_key(family) {
@@ -70,7 +122,7 @@ impl MetadataCache {
             return false;
         }
         self.bytes += family.len();
-        self.families.insert(family.to_owned(), Entry { metadata: Metadata::default(), seen_in: self.scrape });
+        self.families.insert(family.into(), Entry { metadata: Metadata::default(), seen_in: self.scrape });
         true
     }
 
@@ -95,6 +147,7 @@ impl MetadataCache {
             }
             stays
         });
+        self.origins.retain(|_, link| link.seen_in == self.scrape);
         self.scrape += 1;
     }
 
@@ -110,7 +163,7 @@ impl MetadataCache {
 
     /// Returns all families, sorted by name.
     pub fn list(&self) -> Vec<(&str, &Metadata)> {
-        let mut list: Vec<_> = self.families.iter().map(|(name, entry)| (name.as_str(), &entry.metadata)).collect();
+        let mut list: Vec<_> = self.families.iter().map(|(name, entry)| (&**name, &entry.metadata)).collect();
         list.sort_unstable_by_key(|(name, _)| *name);
         list
     }
@@ -130,10 +183,15 @@ impl MetadataCache {
     }
 }
 
-/// Replaces `slot` with `text`, truncated to the length limit at a character boundary. Does not allocate if nothing
-/// changed. Keeps the old value and returns false if the new one is longer by more than `growth_max`.
+/// Truncates a help text or a unit to the length limit, at a character boundary.
+pub(super) fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+}
+
+/// Replaces `slot` with the shortened `text`. Does not allocate if nothing changed.
+/// Keeps the old value and returns false if the new one is longer by more than `growth_max`.
 fn replace(slot: &mut String, text: &str, growth_max: usize) -> bool {
-    let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
+    let text = shortened(text);
     let fits = text.len() <= slot.len() + growth_max;
     if fits && slot != text {
         text.clone_into(slot);

@@ -3,6 +3,7 @@
 //! A line of a known series costs only a hash and parsing a number. Only for the other lines are labels parsed, merged
 //! with the target's labels and relabelled.
 
+mod families;
 mod labels;
 
 use std::collections::HashSet;
@@ -22,6 +23,7 @@ use crate::drop_rules::TenantDrops;
 use crate::exposition::cache::{CachedSeries, LineCache, Lookup, Slot};
 use crate::exposition::negotiation::Format;
 use crate::exposition::{Event, Histogram, Parser, Sample, Unconverted};
+use families::{Declaration, FamilyTracker};
 use labels::Relabelled;
 
 /// The job settings that turn exposed lines into samples.
@@ -208,22 +210,20 @@ impl SampleRules<'_> {
     ) -> Result<(), ScrapeError> {
         let mut parser = self.parser(body);
         let mut declared = Declared::begin(body.format, cache);
+        let mut families = FamilyTracker::new(metadata, !self.config.metric_relabel_configs.is_empty());
         while let Some(event) = parser.next()? {
             self.declare(&event, &mut declared, cache);
+            families.declare(&event);
             match event {
                 Event::Sample(sample) => {
-                    self.read_line(Line { sample: &sample, histogram: None }, body, cache, reading)?;
+                    self.read_line(Line { sample: &sample, histogram: None }, body, cache, &mut families, reading)?;
                 }
                 Event::Histogram(histogram) => {
                     let Histogram { sample, histogram } = *histogram;
                     let histogram = Some(self.pack(histogram)?);
-                    self.read_line(Line { sample: &sample, histogram }, body, cache, reading)?;
+                    self.read_line(Line { sample: &sample, histogram }, body, cache, &mut families, reading)?;
                 }
-                Event::HistogramPart => {}
-                Event::Type { family, metric_type } => metadata.lock().set_type(&family, metric_type),
-                Event::Help { family, text } => metadata.lock().set_help(&family, &text),
-                Event::Unit { family, unit } => metadata.lock().set_unit(&family, &unit),
-                Event::Comment(_) => {}
+                _ => {}
             }
         }
 
@@ -259,6 +259,7 @@ impl SampleRules<'_> {
         line: Line<'_, '_>,
         body: Body<'_>,
         cache: &mut LineCache,
+        families: &mut FamilyTracker<'_>,
         reading: &mut ParsedBody,
     ) -> Result<(), ScrapeError> {
         let sample = line.sample;
@@ -267,7 +268,7 @@ impl SampleRules<'_> {
             return Err(ScrapeError::SampleLimit);
         }
         if self.is_beyond_limit(reading) {
-            return self.count_sample(sample, cache, reading);
+            return self.count_sample(sample, &families.declaration, cache, reading);
         }
 
         let exposed_at = sample.ts.filter(|_| self.config.honor_timestamps);
@@ -276,9 +277,19 @@ impl SampleRules<'_> {
         let CachedSeries { lookup, again } = cache.look_up(sample.series, tracked);
         let series = match lookup {
             Lookup::Dropped => return Ok(()),
-            Lookup::Known { handle, slot } => Series::Known { handle, slot },
-            Lookup::Fresh(slot) => match self.labels(sample)? {
-                Relabelled::Kept(labels) => Series::Fresh { labels, slot, is_new: !again && cache.is_new(slot) },
+            Lookup::Known { handle, slot } => {
+                if !families.keep_listed(cache.tag(slot))
+                    && let Relabelled::Kept(_, family) = self.labels(sample, &families.declaration)?
+                {
+                    cache.set_tag(slot, families.list(family.as_ref()));
+                }
+                Series::Known { handle, slot }
+            }
+            Lookup::Fresh(slot) => match self.labels(sample, &families.declaration)? {
+                Relabelled::Kept(labels, family) => {
+                    cache.set_tag(slot, families.list(family.as_ref()));
+                    Series::Fresh { labels, slot, is_new: !again && cache.is_new(slot) }
+                }
                 Relabelled::Dropped => {
                     cache.drop_series(slot);
                     return Ok(());
@@ -299,7 +310,7 @@ impl SampleRules<'_> {
         } else if point.ts > body.now.saturating_add(AHEAD_MAX.as_millis() as i64) {
             reading.ahead += 1;
         } else {
-            self.read_exemplars(&line, &series, point.ts, reading)?;
+            self.read_exemplars(&line, &series, &families.declaration, point.ts, reading)?;
             let start = self.start(sample);
             let histogram = line.histogram;
             reading.push(series, Value { point, start, histogram });
@@ -308,11 +319,17 @@ impl SampleRules<'_> {
     }
 
     /// Counts a sample of a scrape that will not be stored, without updating the cache.
-    fn count_sample(self, sample: &Sample<'_>, cache: &LineCache, reading: &mut ParsedBody) -> Result<(), ScrapeError> {
+    fn count_sample(
+        self,
+        sample: &Sample<'_>,
+        declaration: &Declaration,
+        cache: &LineCache,
+        reading: &mut ParsedBody,
+    ) -> Result<(), ScrapeError> {
         let is_kept = match cache.peek(sample.series) {
             Some(Lookup::Dropped) => false,
             Some(Lookup::Known { .. }) => true,
-            Some(Lookup::Fresh(_)) | None => !matches!(self.labels(sample)?, Relabelled::Dropped),
+            Some(Lookup::Fresh(_)) | None => !matches!(self.labels(sample, declaration)?, Relabelled::Dropped),
         };
         reading.kept += usize::from(is_kept);
         Ok(())
@@ -324,6 +341,7 @@ impl SampleRules<'_> {
         self,
         line: &Line<'_, '_>,
         series: &Series,
+        declaration: &Declaration,
         ts: TimestampMs,
         reading: &mut ParsedBody,
     ) -> Result<(), ScrapeError> {
@@ -332,10 +350,10 @@ impl SampleRules<'_> {
         }
 
         let series = match series {
-            Series::Fresh { labels, .. } => Relabelled::Kept(labels.clone()),
-            Series::Known { .. } => self.labels(line.sample)?,
+            Series::Fresh { labels, .. } => Relabelled::Kept(labels.clone(), None),
+            Series::Known { .. } => self.labels(line.sample, declaration)?,
         };
-        let Relabelled::Kept(series) = series else { return Ok(()) };
+        let Relabelled::Kept(series, _) = series else { return Ok(()) };
 
         for exemplar in &line.sample.exemplars {
             match exemplar.labels() {
@@ -371,7 +389,7 @@ impl SampleRules<'_> {
             let tracked = exposed_at.is_none() || self.config.track_timestamps_staleness;
             if let Lookup::Fresh(slot) = cache.look_up(sample.series, tracked).lookup
                 && (seen.insert(slot) || exposed_at.is_some())
-                && let Ok(Relabelled::Kept(labels)) = self.labels(&sample)
+                && let Ok(Relabelled::Kept(labels, _)) = self.labels(&sample, &Declaration::default())
             {
                 let point = Point { ts: exposed_at.unwrap_or(body.scraped_at), value: sample.value };
                 let value = Value { point, start: self.start(&sample), histogram };

@@ -6,6 +6,8 @@ use pharos_config::relabel;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, LabelSetBuilder};
 
+use super::super::metadata::Family;
+use super::families::{Declaration, stored_family_name};
 use super::{SampleRules, ScrapeError};
 use crate::exposition::{ExposedLabels, ParseError, ParseErrorKind, Sample};
 
@@ -14,7 +16,8 @@ const SHOWN_NAME_CHARS_MAX: usize = 50;
 
 /// The result of relabelling a line.
 pub(super) enum Relabelled {
-    Kept(LabelSet),
+    /// The stored labels, and the stored family if the job relabels it.
+    Kept(LabelSet, Option<Family>),
     Dropped,
     /// The labels exceed the store's limits for any series.
     TooLarge(LabelLimitError),
@@ -22,7 +25,7 @@ pub(super) enum Relabelled {
 
 impl SampleRules<'_> {
     /// Returns the labels with which a sample's series is stored.
-    pub(super) fn labels(self, sample: &Sample<'_>) -> Result<Relabelled, ScrapeError> {
+    pub(super) fn labels(self, sample: &Sample<'_>, declaration: &Declaration) -> Result<Relabelled, ScrapeError> {
         let mut labels = match sample.labels(&LabelLimits::EXPOSED) {
             Err(ParseError { kind: ParseErrorKind::Limit(error), .. }) => {
                 return match error.under(&self.label_limits()) {
@@ -32,6 +35,11 @@ impl SampleRules<'_> {
             }
             exposed => with_target_labels(exposed?, &self.target.labels, self.config.honor_labels),
         };
+
+        let exposed_name = labels.get(METRIC_NAME).unwrap_or_default();
+        let family = declaration.family_of(exposed_name);
+        let suffix = family.map(|family| exposed_name[family.name.len()..].to_owned());
+        let metadata = family.map(|family| family.metadata.clone()).unwrap_or_default();
 
         let validation = self.config.validation();
         let Some(is_kept) = relabel::try_process(&mut labels, &self.config.metric_relabel_configs, validation) else {
@@ -63,7 +71,12 @@ impl SampleRules<'_> {
         if !valid {
             return Err(ScrapeError::Names(labels.build().to_string()));
         }
-        Ok(Relabelled::Kept(labels.build()))
+
+        let stored = family.is_some().then(|| {
+            let name = stored_family_name(name, suffix.as_deref(), metadata.metric_type).to_owned();
+            Family { name, metadata }
+        });
+        Ok(Relabelled::Kept(labels.build(), stored))
     }
 
     /// Returns the label limits that the job configures.

@@ -1,4 +1,4 @@
-//! Tests parsing with optional features enabled: start timestamps, and type and unit labels.
+//! Tests parsing with optional features enabled: start timestamps, type and unit labels, and relabelled metadata.
 
 use super::super::metadata::MetadataCache;
 use super::super::parse_body::{Body, ParsedBody, SampleRules};
@@ -41,6 +41,17 @@ impl Bench {
             self.cache.insert(*slot, *self.handles.entry(fresh.labels.clone()).or_insert(next));
         }
         reading
+    }
+
+    /// Scrapes a body until all earlier metadata has expired, and returns the listed families.
+    fn families(&mut self, keys: &str, text: &str) -> Vec<String> {
+        for _ in 0..12 {
+            self.read(keys, text);
+            self.cache.commit();
+            self.metadata.lock().end_scrape();
+        }
+        let metadata = self.metadata.lock();
+        metadata.list().iter().map(|(name, it)| format!("{name} {} {}", it.metric_type, it.help)).collect()
     }
 
     /// Returns the exposed labels of the series that are new in this body, and the handles of those that disappeared.
@@ -150,4 +161,29 @@ fn a_gathered_histogram_has_its_own_type() {
     let reading = bench.read("convert_classic_histograms_to_nhcb: true", text);
     let labels: Vec<_> = reading.fresh.iter().map(|fresh| fresh.labels.get_or_empty("__type__").to_owned()).collect();
     assert_eq!((labels, reading.histograms.fresh.len()), (vec!["histogram".to_owned(), "gauge".to_owned()], 1));
+}
+
+const FAMILIES: &str = "# HELP a A\n# TYPE a counter\na_total 1\n# HELP d D\n# TYPE d gauge\nd 1\nuntyped 1\n\
+    # HELP h H\n# TYPE h histogram\nh_bucket{le=\"+Inf\"} 1\nh_count 1\nh_sum 1\n# HELP g G\n# TYPE g gauge\ng 1\n";
+
+#[test]
+fn metadata_is_listed_under_the_stored_names() {
+    let rules = "metric_relabel_configs: [{source_labels: [__name__], regex: d, action: drop}, \
+        {source_labels: [__name__], regex: '([ah].*)', target_label: __name__, replacement: 'new_$1'}]";
+    for converts in [false, true] {
+        let keys = format!("convert_classic_histograms_to_nhcb: {converts}, {rules}");
+        let listed = Bench::new(ScrapeFeatures::default()).families(&keys, FAMILIES);
+        assert_eq!(listed, ["g gauge G", "new_a counter A", "new_h histogram H"]);
+    }
+}
+
+#[test]
+fn relabelled_metadata_follows_changes_of_known_series() {
+    let keys = "metric_relabel_configs: [{source_labels: [to], target_label: __name__}]";
+    let mut bench = Bench::new(ScrapeFeatures::default());
+    let both = "m{to=\"x\"} 1\nm{to=\"y\"} 1\n";
+    assert_eq!(bench.families(keys, both), [""; 0]);
+    assert_eq!(bench.families(keys, &format!("# HELP m old\n{both}")), ["x unknown old", "y unknown old"]);
+    assert_eq!(bench.families(keys, &format!("# HELP m new\n{both}")), ["x unknown new", "y unknown new"]);
+    assert_eq!(bench.families(keys, "# HELP m new\nm{to=\"y\"} 1\n"), ["y unknown new"]);
 }

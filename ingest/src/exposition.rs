@@ -240,7 +240,7 @@ impl Exemplar<'_> {
 }
 
 /// Sets the type and unit labels of a series, if they are known.
-fn set_metadata_labels(labels: &mut LabelSetBuilder, metric_type: MetricType, unit: &str) {
+pub(crate) fn set_metadata_labels(labels: &mut LabelSetBuilder, metric_type: MetricType, unit: &str) {
     if metric_type != MetricType::Unknown {
         labels.set(TYPE_LABEL, metric_type.as_str());
     }

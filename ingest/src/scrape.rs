@@ -118,6 +118,8 @@ pub struct ScrapeFeatures {
     pub type_and_unit_labels: bool,
     /// Whether OpenMetrics 2.0 bodies are accepted.
     pub openmetrics2: bool,
+    /// Whether `metric_relabel_configs` can read and change the type, unit and help text.
+    pub metadata_relabeling: bool,
 }
 
 /// The reason why a scrape failed. The error texts are those of Prometheus and become the target's `lastError`.

@@ -56,3 +56,16 @@ def test_a_histogram_that_cannot_be_converted_is_counted(group, pharos, mock):
     eventually("the failure is counted", lambda: metric(server, "pharos_target_scrapes_histogram_conversion_failed_total"), 30)
     assert total(server, "other") == 1
     eventually("the failure is logged", lambda: "cannot convert histogram size: count mismatch" in (server.folder / "log").read_text(), 30)
+
+
+def test_metric_relabeling_sees_the_type_and_renames_the_metadata(group, pharos, mock):
+    target = exposing(mock, "# TYPE a gauge\na 1\n# TYPE b info\nb_info 1\n")
+    rules = [
+        {"source_labels": ["__type__"], "regex": "counter|gauge", "action": "keep"},
+        {"source_labels": ["__name__"], "target_label": "__name__", "replacement": "new_$1"},
+    ]
+    config = scraping(static_configs=target, metric_relabel_configs=rules)
+    server = group.pharos(pharos, ONE_PARTITION, "--enable-feature=metadata-relabeling", config=config).ready()
+    eventually("the target is scraped", lambda: total(server, "up"), 30)
+    assert [it["metric"]["__name__"] for it in query(server, '{__name__=~"new_.*"}')] == ["new_a"]
+    assert server.data("/api/v1/metadata") == {"new_a": [{"type": "gauge", "help": "", "unit": ""}]}

@@ -12,8 +12,9 @@ use std::sync::LazyLock;
 
 use md5::{Digest, Md5};
 use pharos_model::fixed_bound::FixedBound;
-use pharos_model::labels::{LabelSetBuilder, quote};
+use pharos_model::labels::{LabelSetBuilder, TYPE_LABEL, UNIT_LABEL, quote};
 use pharos_model::regex::LabelRegex;
+use pharos_model::{Metadata, MetricType};
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::ser::{Serialize, Serializer};
 
@@ -195,7 +196,14 @@ impl RelabelConfig {
     }
 
     /// Applies the rule, and returns whether the set is kept, or `None` if it would grow by more than `room` bytes.
-    fn apply(&self, labels: &mut LabelSetBuilder, validation: NameValidation, room: &mut usize) -> Option<bool> {
+    /// The actions that select labels by their names leave those in `reserved` alone.
+    fn apply(
+        &self,
+        labels: &mut LabelSetBuilder,
+        validation: NameValidation,
+        reserved: &[&str],
+        room: &mut usize,
+    ) -> Option<bool> {
         let source = self.source_value(labels)?;
         let value = match self.action {
             Action::Keep => return Some(self.regex.regex.is_match(&source)),
@@ -216,9 +224,10 @@ impl RelabelConfig {
             Action::Lowercase => source.to_lowercase(),
             Action::Uppercase => source.to_uppercase(),
             Action::HashMod => hash_modulus(&source, self.modulus).to_string(),
-            Action::LabelMap => return self.map_names(labels, room).then_some(true),
+            Action::LabelMap => return self.map_names(labels, reserved, room).then_some(true),
             Action::LabelDrop | Action::LabelKeep => {
-                labels.retain(|label| self.regex.regex.is_match(label.name) == (self.action == Action::LabelKeep));
+                let keeps = self.action == Action::LabelKeep;
+                labels.retain(|label| reserved.contains(&label.name) || self.regex.regex.is_match(label.name) == keeps);
                 return Some(true);
             }
         };
@@ -241,10 +250,10 @@ impl RelabelConfig {
         }
     }
 
-    fn map_names(&self, labels: &mut LabelSetBuilder, room: &mut usize) -> bool {
+    fn map_names(&self, labels: &mut LabelSetBuilder, reserved: &[&str], room: &mut usize) -> bool {
         let mut renamed = Vec::new();
         let mut bytes = 0;
-        for label in labels.iter() {
+        for label in labels.iter().filter(|label| !reserved.contains(&label.name)) {
             let Some(captures) = self.regex.regex.captures(label.name) else { continue };
             bytes += captures.expanded_len(&self.replacement);
             if bytes > GROWTH_BYTES_MAX {
@@ -252,7 +261,7 @@ impl RelabelConfig {
             }
             renamed.push((captures.expand(&self.replacement), label.value.to_owned()));
         }
-        renamed.iter().all(|(name, value)| set_within(labels, name, value, room))
+        renamed.iter().all(|(name, value)| reserved.contains(&name.as_str()) || set_within(labels, name, value, room))
     }
 }
 
@@ -279,10 +288,39 @@ pub fn process(labels: &mut LabelSetBuilder, rules: &[RelabelConfig], validation
 pub fn try_process(labels: &mut LabelSetBuilder, rules: &[RelabelConfig], validation: NameValidation) -> Option<bool> {
     let mut room = GROWTH_BYTES_MAX;
     for rule in rules {
-        if !rule.apply(labels, validation, &mut room)? {
+        if !rule.apply(labels, validation, &[], &mut room)? {
             return Some(false);
         }
     }
+    Some(true)
+}
+
+/// Like [`try_process`], but the rules can also read and change `metadata`, as the labels `__type__`, `__unit__` and
+/// `__help__`. An unknown type is empty. Labels of these names are removed from the set.
+pub fn try_process_with_metadata(
+    labels: &mut LabelSetBuilder,
+    metadata: &mut Metadata,
+    rules: &[RelabelConfig],
+    validation: NameValidation,
+) -> Option<bool> {
+    const RESERVED: [&str; 3] = [TYPE_LABEL, UNIT_LABEL, "__help__"];
+    for (name, value) in RESERVED.into_iter().zip([metadata.metric_type.as_str(), &metadata.unit, &metadata.help]) {
+        labels.set(name, value);
+    }
+
+    let mut room = GROWTH_BYTES_MAX;
+    for rule in rules {
+        if labels.get(TYPE_LABEL) == Some(MetricType::Unknown.as_str()) {
+            labels.remove(TYPE_LABEL);
+        }
+        if !rule.apply(labels, validation, &RESERVED, &mut room)? {
+            return Some(false);
+        }
+    }
+
+    let [metric_type, unit, help] = RESERVED.map(|name| labels.get(name).unwrap_or_default().to_owned());
+    *metadata = Metadata { metric_type: MetricType::parse(&metric_type).unwrap_or_default(), unit, help };
+    labels.retain(|label| !RESERVED.contains(&label.name));
     Some(true)
 }
 

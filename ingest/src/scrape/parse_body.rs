@@ -210,10 +210,11 @@ impl SampleRules<'_> {
     ) -> Result<(), ScrapeError> {
         let mut parser = self.parser(body);
         let mut declared = Declared::begin(body.format, cache);
-        let mut families = FamilyTracker::new(metadata, !self.config.metric_relabel_configs.is_empty());
+        let is_relabelled = self.features.metadata_relabeling || !self.config.metric_relabel_configs.is_empty();
+        let mut families = FamilyTracker::new(metadata, is_relabelled);
         while let Some(event) = parser.next()? {
-            self.declare(&event, &mut declared, cache);
             families.declare(&event);
+            self.declare(&event, &mut declared, &families.declaration, cache);
             match event {
                 Event::Sample(sample) => {
                     self.read_line(Line { sample: &sample, histogram: None }, body, cache, &mut families, reading)?;
@@ -237,9 +238,14 @@ impl SampleRules<'_> {
         if self.features.type_and_unit_labels { parser.with_metadata_labels() } else { parser }
     }
 
-    /// Updates the cache's context. When type and unit are labels, they determine which series a text denotes.
-    fn declare(self, event: &Event<'_>, declared: &mut Declared, cache: &mut LineCache) {
-        if self.features.type_and_unit_labels && declared.parse(event) {
+    /// Updates the cache's context. When rules see the metadata, or type and unit are labels, they determine which series
+    /// a text denotes.
+    fn declare(self, event: &Event<'_>, declared: &mut Declared, declaration: &Declaration, cache: &mut LineCache) {
+        if self.features.metadata_relabeling {
+            if matches!(event, Event::Type { .. } | Event::Help { .. } | Event::Unit { .. }) {
+                cache.set_context(declaration.as_bytes());
+            }
+        } else if self.features.type_and_unit_labels && declared.parse(event) {
             cache.set_context(declared.text.as_bytes());
         }
     }
@@ -375,10 +381,12 @@ impl SampleRules<'_> {
         let mut seen = HashSet::new();
         let mut parser = self.parser(body);
         let mut declared = Declared::begin(body.format, cache);
+        let mut declaration = Declaration::default();
 
         // The first pass found no parse error and no invalid label or histogram, so errors can be ignored.
         while let Ok(Some(event)) = parser.next() {
-            self.declare(&event, &mut declared, cache);
+            declaration.apply(&event);
+            self.declare(&event, &mut declared, &declaration, cache);
             let (sample, histogram) = match event {
                 Event::Sample(sample) => (sample, None),
                 Event::Histogram(histogram) => (histogram.sample, self.pack(histogram.histogram).ok()),
@@ -389,7 +397,7 @@ impl SampleRules<'_> {
             let tracked = exposed_at.is_none() || self.config.track_timestamps_staleness;
             if let Lookup::Fresh(slot) = cache.look_up(sample.series, tracked).lookup
                 && (seen.insert(slot) || exposed_at.is_some())
-                && let Ok(Relabelled::Kept(labels, _)) = self.labels(&sample, &Declaration::default())
+                && let Ok(Relabelled::Kept(labels, _)) = self.labels(&sample, &declaration)
             {
                 let point = Point { ts: exposed_at.unwrap_or(body.scraped_at), value: sample.value };
                 let value = Value { point, start: self.start(&sample), histogram };

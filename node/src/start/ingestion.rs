@@ -94,6 +94,7 @@ fn scraping_context(
             start_timestamps: flags.reads_starts(),
             type_and_unit_labels: flags.feature("type-and-unit-labels"),
             openmetrics2: flags.feature("openmetrics2"),
+            metadata_relabeling: flags.feature("metadata-relabeling"),
         },
         drop_rules: node.drop_rules().clone(),
         bodies_bytes_max: store.shares.scrape_bodies,

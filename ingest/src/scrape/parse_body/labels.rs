@@ -4,12 +4,12 @@
 use pharos_config::label_limits::{LabelLimitError, LabelLimits};
 use pharos_config::relabel;
 use pharos_model::labels::METRIC_NAME;
-use pharos_model::{LabelSet, LabelSetBuilder};
+use pharos_model::{LabelSet, LabelSetBuilder, Metadata};
 
 use super::super::metadata::Family;
 use super::families::{Declaration, stored_family_name};
 use super::{SampleRules, ScrapeError};
-use crate::exposition::{ExposedLabels, ParseError, ParseErrorKind, Sample};
+use crate::exposition::{ExposedLabels, ParseError, ParseErrorKind, Sample, set_metadata_labels};
 
 const EXPORTED_PREFIX: &str = "exported_";
 const SHOWN_NAME_CHARS_MAX: usize = 50;
@@ -39,10 +39,9 @@ impl SampleRules<'_> {
         let exposed_name = labels.get(METRIC_NAME).unwrap_or_default();
         let family = declaration.family_of(exposed_name);
         let suffix = family.map(|family| exposed_name[family.name.len()..].to_owned());
-        let metadata = family.map(|family| family.metadata.clone()).unwrap_or_default();
+        let mut metadata = family.map(|family| family.metadata.clone()).unwrap_or_default();
 
-        let validation = self.config.validation();
-        let Some(is_kept) = relabel::try_process(&mut labels, &self.config.metric_relabel_configs, validation) else {
+        let Some(is_kept) = self.relabel(&mut labels, &mut metadata) else {
             let metric = labels.get(METRIC_NAME).unwrap_or_default().chars().take(SHOWN_NAME_CHARS_MAX).collect();
             // Relabelling stopped early, so the length is a lower bound.
             let bytes = relabel::GROWTH_BYTES_MAX;
@@ -66,17 +65,32 @@ impl SampleRules<'_> {
             return Ok(Relabelled::TooLarge(error));
         }
 
+        let validation = self.config.validation();
         let valid = validation.is_metric_name(name)
             && labels.iter().all(|label| label.name == METRIC_NAME || validation.is_label_name(label.name));
         if !valid {
             return Err(ScrapeError::Names(labels.build().to_string()));
         }
 
-        let stored = family.is_some().then(|| {
+        let stored = (family.is_some() || metadata != Metadata::default()).then(|| {
             let name = stored_family_name(name, suffix.as_deref(), metadata.metric_type).to_owned();
             Family { name, metadata }
         });
         Ok(Relabelled::Kept(labels.build(), stored))
+    }
+
+    /// Applies the job's rules. Returns whether they keep the series, or `None` if its labels grow too much.
+    fn relabel(self, labels: &mut LabelSetBuilder, metadata: &mut Metadata) -> Option<bool> {
+        let rules = &self.config.metric_relabel_configs;
+        if !self.features.metadata_relabeling {
+            return relabel::try_process(labels, rules, self.config.validation());
+        }
+
+        let is_kept = relabel::try_process_with_metadata(labels, metadata, rules, self.config.validation())?;
+        if self.features.type_and_unit_labels && !labels.is_empty() {
+            set_metadata_labels(labels, metadata.metric_type, &metadata.unit);
+        }
+        Some(is_kept)
     }
 
     /// Returns the label limits that the job configures.

@@ -7,10 +7,15 @@ use super::*;
 use crate::exposition::cache::LineCache;
 use crate::exposition::negotiation::Format;
 
-const STARTS: ScrapeFeatures =
-    ScrapeFeatures { start_timestamps: true, type_and_unit_labels: false, openmetrics2: false };
-const LABELS: ScrapeFeatures =
-    ScrapeFeatures { start_timestamps: false, type_and_unit_labels: true, openmetrics2: false };
+const NONE: ScrapeFeatures = ScrapeFeatures {
+    start_timestamps: false,
+    type_and_unit_labels: false,
+    openmetrics2: false,
+    metadata_relabeling: false,
+};
+const STARTS: ScrapeFeatures = ScrapeFeatures { start_timestamps: true, ..NONE };
+const LABELS: ScrapeFeatures = ScrapeFeatures { type_and_unit_labels: true, ..NONE };
+const METADATA: ScrapeFeatures = ScrapeFeatures { metadata_relabeling: true, ..NONE };
 
 /// One target whose bodies are parsed repeatedly.
 struct Bench {
@@ -186,4 +191,48 @@ fn relabelled_metadata_follows_changes_of_known_series() {
     assert_eq!(bench.families(keys, &format!("# HELP m old\n{both}")), ["x unknown old", "y unknown old"]);
     assert_eq!(bench.families(keys, &format!("# HELP m new\n{both}")), ["x unknown new", "y unknown new"]);
     assert_eq!(bench.families(keys, "# HELP m new\nm{to=\"y\"} 1\n"), ["y unknown new"]);
+}
+
+fn fresh_labels(reading: &ParsedBody) -> Vec<String> {
+    reading.fresh.iter().map(|fresh| fresh.labels.without("job").without("instance").to_string()).collect()
+}
+
+#[test]
+fn rules_select_series_by_their_current_metadata() {
+    let keys = "convert_classic_histograms_to_nhcb: true, \
+        metric_relabel_configs: [{source_labels: [__type__], regex: 'counter|histogram', action: keep}]";
+    let mut bench = Bench::new(METADATA);
+    assert_eq!(fresh_labels(&bench.read(keys, FAMILIES)), [r#"{__name__="a_total"}"#, r#"{__name__="h"}"#]);
+    bench.cache.commit();
+
+    let changed = FAMILIES.replace("a counter", "a gauge").replace("d gauge", "d counter");
+    let reading = bench.read(keys, &changed);
+    assert_eq!((fresh_labels(&reading), reading.known.len()), (vec![r#"{__name__="d"}"#.to_owned()], 1));
+    assert_eq!(bench.cache.disappeared(), [SeriesHandle(0)]);
+
+    bench.cache.forget(reading.slots[0]);
+    let config = job("j", keys);
+    let group = TargetGroup { targets: vec!["h:1".into()], ..TargetGroup::default() };
+    let Ok(RelabelOutcome::Target(target)) = targets_of(&group, &config).remove(0) else { panic!("one target") };
+    let rules = SampleRules { target: &target, config: &config, features: METADATA, drops: None };
+    let body = Body { bytes: changed.as_bytes(), format: Format::Text, scraped_at: 9, now: 9, samples_max: 1_000 };
+    assert_eq!(fresh_labels(&rules.read_forgotten(body, &mut bench.cache)), [r#"{__name__="h"}"#]);
+}
+
+#[test]
+fn rules_change_metadata_but_actions_on_label_names_leave_it_alone() {
+    let keys = "metric_relabel_configs: [\
+        {source_labels: [__type__], regex: '', target_label: __type__, replacement: gauge}, \
+        {source_labels: [__help__], target_label: __help__, replacement: '$1!'}, \
+        {action: labelmap, regex: '__(type|help)__'}, {action: labelkeep, regex: '__name__|type|help'}]";
+    let body = "# HELP a A\n# TYPE a counter\na_total{__help__=\"x\"} 1\nu{__type__=\"summary\"} 1\n";
+    for (type_and_unit_labels, expected) in [
+        (false, [r#"{__name__="a_total"}"#, r#"{__name__="u"}"#]),
+        (true, [r#"{__name__="a_total", __type__="counter"}"#, r#"{__name__="u", __type__="gauge"}"#]),
+    ] {
+        let mut bench = Bench::new(ScrapeFeatures { type_and_unit_labels, ..METADATA });
+        assert_eq!(fresh_labels(&bench.read(keys, body)), expected);
+        bench.cache.commit();
+        assert_eq!(bench.families(keys, body), ["a counter A!", "u gauge !"]);
+    }
 }

@@ -87,6 +87,7 @@ fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, A
             "scrape",
             Area::from([
                 ("extra_scrape_metrics", true),
+                ("metadata_relabeling", flags.feature("metadata-relabeling")),
                 ("openmetrics2", flags.feature("openmetrics2")),
                 ("start_timestamp_zero_ingestion", flags.feature("created-timestamp-zero-ingestion")),
                 ("type_and_unit_labels", type_and_unit_labels),

@@ -7,6 +7,8 @@ from mocks import Response, as_json, mock_fixture  # noqa: F401
 from samples import ONE_PARTITION, metric, query, total
 from servers import Server, eventually
 
+OPENMETRICS = {"Content-Type": "application/openmetrics-text; version=1.0.0"}
+
 
 def scraping(**keys: object) -> str:
     return json.dumps({"scrape_configs": [{"job_name": "t", "scrape_interval": "1s", **keys}]})
@@ -14,7 +16,7 @@ def scraping(**keys: object) -> str:
 
 def exposing(mock: Callable, text: str) -> list[dict]:
     """Starts a target with this OpenMetrics body, and returns its `static_configs`."""
-    exporter = mock(lambda _: Response(200, f"{text}# EOF\n", {"Content-Type": "application/openmetrics-text; version=1.0.0"}))
+    exporter = mock(lambda _: Response(200, f"{text}# EOF\n", OPENMETRICS))
     return [{"targets": [exporter.address]}]
 
 
@@ -69,3 +71,18 @@ def test_metric_relabeling_sees_the_type_and_renames_the_metadata(group, pharos,
     eventually("the target is scraped", lambda: total(server, "up"), 30)
     assert [it["metric"]["__name__"] for it in query(server, '{__name__=~"new_.*"}')] == ["new_a"]
     assert server.data("/api/v1/metadata") == {"new_a": [{"type": "gauge", "help": "", "unit": ""}]}
+
+
+def test_an_exemplar_without_a_timestamp_is_stored_once_until_it_changes(group, pharos, mock):
+    traces = iter(["a", "a", None, "a", "b", "b"])
+
+    def respond(_):
+        """The third scrape fails."""
+        if (trace := next(traces, "a")) is None:
+            return Response(500)
+        return Response(200, f'# TYPE c counter\nc_total 2 # {{trace_id="{trace}"}} 7\n# EOF\n', OPENMETRICS)
+
+    server = group.pharos(pharos, ONE_PARTITION, config=scraping(static_configs=[{"targets": [mock(respond).address]}])).ready()
+    eventually("all bodies are stored", lambda: total(server, "count_over_time(c_total[5m])") >= 7, 30)
+    [found] = server.data("/api/v1/query_exemplars", query="c_total")
+    assert [it["labels"]["trace_id"] for it in found["exemplars"]] == ["a", "b", "a"]

@@ -21,10 +21,11 @@
 //!
 //! Invariant: between `commit` and the next `look_up`, no entry is marked as seen in the current scrape.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use hashbrown::HashTable;
 use pharos_append::SeriesHandle;
+use pharos_model::TimestampMs;
 
 use crate::series_hash::SeriesHasher;
 
@@ -105,12 +106,23 @@ pub struct LineCache {
     expected: usize,
     /// Distinguishes different series that have the same text. See [`Self::set_context`].
     context: u128,
+    /// When each exemplar without a timestamp was first seen, for the last committed scrape and for the current one.
+    exemplars_before: HashMap<u128, TimestampMs>,
+    exemplars_now: HashMap<u128, TimestampMs>,
 }
 
 impl LineCache {
     /// Creates an empty cache. All caches of a process may share one hasher.
     pub fn new(hasher: SeriesHasher) -> Self {
-        Self { hasher, entries: Vec::new(), by_hash: HashTable::new(), expected: 0, context: 0 }
+        Self {
+            hasher,
+            entries: Vec::new(),
+            by_hash: HashTable::new(),
+            expected: 0,
+            context: 0,
+            exemplars_before: HashMap::new(),
+            exemplars_now: HashMap::new(),
+        }
     }
 
     /// Sets the context of the following lookups, for cases where the same text can denote different series. A scrape
@@ -158,6 +170,14 @@ impl LineCache {
 
     pub fn set_tag(&mut self, slot: Slot, tag: u16) {
         self.entries[slot.0 as usize].tag = tag;
+    }
+
+    /// Returns the timestamp for an exemplar that has none. One that the last scrape had too keeps its timestamp, so that
+    /// the store recognizes it as a repeat. `exemplar` identifies it by its series, labels and value.
+    pub fn exemplar_timestamp(&mut self, exemplar: &[u8], sample_ts: TimestampMs) -> TimestampMs {
+        let hash = self.hasher.hash(exemplar);
+        let ts = self.exemplars_before.get(&hash).copied().unwrap_or(sample_ts);
+        *self.exemplars_now.entry(hash).or_insert(ts)
     }
 
     fn find(&self, hash: u128) -> Option<usize> {
@@ -263,6 +283,9 @@ impl LineCache {
             (entry.tracked_now, entry.seen_now) = (false, false);
         }
 
+        if !is_blank {
+            self.exemplars_before = std::mem::take(&mut self.exemplars_now);
+        }
         self.expected = 0;
         self.entries.shrink_to(self.entries.len() + self.entries.len() / SPARE_PART);
         if is_blank {
@@ -280,6 +303,7 @@ impl LineCache {
         for entry in &mut self.entries {
             (entry.tracked_now, entry.seen_now) = (false, false);
         }
+        self.exemplars_now = HashMap::new();
         self.expected = 0;
     }
 

@@ -316,7 +316,7 @@ impl SampleRules<'_> {
         } else if point.ts > body.now.saturating_add(AHEAD_MAX.as_millis() as i64) {
             reading.ahead += 1;
         } else {
-            self.read_exemplars(&line, &series, &families.declaration, point.ts, reading)?;
+            self.read_exemplars(&line, &series, &families.declaration, point.ts, cache, reading)?;
             let start = self.start(sample);
             let histogram = line.histogram;
             reading.push(series, Value { point, start, histogram });
@@ -349,6 +349,7 @@ impl SampleRules<'_> {
         series: &Series,
         declaration: &Declaration,
         ts: TimestampMs,
+        cache: &mut LineCache,
         reading: &mut ParsedBody,
     ) -> Result<(), ScrapeError> {
         if line.sample.exemplars.is_empty() {
@@ -364,7 +365,10 @@ impl SampleRules<'_> {
         for exemplar in &line.sample.exemplars {
             match exemplar.labels() {
                 Ok(labels) => {
-                    let exemplar = Exemplar { labels, value: exemplar.value, ts: exemplar.ts.unwrap_or(ts) };
+                    let value = exemplar.value;
+                    let identity = || [line.sample.series, labels.as_bytes(), &value.to_le_bytes()].concat();
+                    let ts = exemplar.ts.unwrap_or_else(|| cache.exemplar_timestamp(&identity(), ts));
+                    let exemplar = Exemplar { labels, value, ts };
                     reading.exemplars.push(SeriesExemplar { series: series.clone(), exemplar });
                 }
                 Err(error) if error.kind.is_about_labels() => reading.exemplars_refused += 1,

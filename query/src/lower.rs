@@ -5,6 +5,7 @@
 
 mod aggregate;
 mod binary;
+mod buckets;
 mod call;
 mod duration;
 mod info;
@@ -16,6 +17,7 @@ use pharos_model::TimestampMs;
 use pharos_promql::ast::{ExprKind, UnaryOp};
 use pharos_promql::{Expr, ValueType};
 
+use self::buckets::Buckets;
 pub(crate) use self::resolve::resolve_times;
 use crate::annotation::Annotation;
 use crate::error::QueryError;
@@ -72,7 +74,7 @@ pub struct Lowered {
 /// Returns [`QueryError::Parse`] for invalid types and durations that the parser cannot detect, and
 /// [`QueryError::Execution`] for expressions that Prometheus rejects during evaluation.
 pub fn lower(expr: &Expr, settings: &Settings) -> Result<Lowered, QueryError> {
-    let mut lowering = Lowering { settings, annotations: Vec::new(), buckets: Buckets::NotCounted };
+    let mut lowering = Lowering { settings, annotations: Vec::new(), buckets: Buckets::Needed };
     let query = lowering.query(expr)?;
     Ok(Lowered { query, annotations: lowering.annotations })
 }
@@ -87,17 +89,6 @@ struct Lowering<'a> {
     settings: &'a Settings,
     annotations: Vec<Annotation>,
     buckets: Buckets,
-}
-
-/// Whether the functions that enclose an expression need the buckets of native histograms.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Buckets {
-    /// No enclosing function has determined yet whether the buckets are needed.
-    NotCounted,
-    /// The buckets are not needed, because a function such as `histogram_count` uses only the count and the sum.
-    Unused,
-    /// An enclosing operator needs the buckets, which overrides any function nested within it.
-    Needed,
 }
 
 impl Lowering<'_> {
@@ -123,6 +114,10 @@ impl Lowering<'_> {
 
     /// Lowers a scalar or instant vector expression.
     fn plan(&mut self, expr: &Expr) -> Result<Plan, QueryError> {
+        self.with_buckets(self.buckets.for_operands(expr), |lowering| lowering.operation(expr))
+    }
+
+    fn operation(&mut self, expr: &Expr) -> Result<Plan, QueryError> {
         match &expr.kind {
             ExprKind::Number(literal) => Ok(Plan::constant(literal.value, expr.span)),
             ExprKind::Vector(selector) => self.instant_selector(selector, expr.span),
@@ -153,10 +148,7 @@ impl Lowering<'_> {
 
     /// Runs `lower` for the operands of an expression with the given need for buckets.
     fn with_buckets<T>(&mut self, buckets: Buckets, lower: impl FnOnce(&mut Self) -> T) -> T {
-        let outside = self.buckets;
-        if outside != Buckets::Needed {
-            self.buckets = buckets;
-        }
+        let outside = std::mem::replace(&mut self.buckets, buckets);
         let lowered = lower(self);
         self.buckets = outside;
         lowered

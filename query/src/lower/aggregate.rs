@@ -3,7 +3,7 @@
 use pharos_promql::ast::{Aggregate, AggregateOp, ExprKind};
 use pharos_promql::{Expr, Span};
 
-use super::{Buckets, Lowering};
+use super::Lowering;
 use crate::error::QueryError;
 use crate::plan::{AggregateKind, Grouping, Op, Param, Plan, TopKKind};
 
@@ -50,8 +50,7 @@ impl Lowering<'_> {
             grouping.labels.push(label.clone());
             grouping = Grouping::by(&grouping.labels);
         }
-        // The label value for a native histogram includes its buckets.
-        let input = self.with_buckets(Buckets::Needed, |lowering| lowering.plan(&aggregate.expr))?;
+        let input = self.plan(&aggregate.expr)?;
         Ok(Plan::vector(Op::CountValues { grouping, label }, vec![input], span))
     }
 }

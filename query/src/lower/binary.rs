@@ -3,20 +3,15 @@
 use pharos_promql::Span;
 use pharos_promql::ast::{Binary, BinaryOp, Cardinality, VectorMatching};
 
-use super::{Buckets, Lowering};
+use super::Lowering;
 use crate::error::QueryError;
 use crate::plan::arithmetic::{changes_meaning, is_trim};
 use crate::plan::{FloatBits, Grouping, MapFunction, Matching, NameRule, Op, Plan, ScalarFunction, SetOp, Shape};
 
 impl Lowering<'_> {
     pub(super) fn binary(&mut self, binary: &Binary, span: Span) -> Result<Plan, QueryError> {
-        // Comparing two native histograms for equality needs their buckets.
-        let compares = matches!(binary.op, BinaryOp::Eq | BinaryOp::NotEq) && binary.matching.is_some();
-        let buckets = if is_trim(binary.op) || compares { Buckets::Needed } else { self.buckets };
-        let (left, right) =
-            self.with_buckets(buckets, |lowering| (lowering.plan(&binary.lhs), lowering.plan(&binary.rhs)));
-        let left = left?;
-        let right = right?;
+        let left = self.plan(&binary.lhs)?;
+        let right = self.plan(&binary.rhs)?;
 
         let changed = changes_meaning(binary.op) || binary.return_bool;
         let names = if changed { self.changed() } else { NameRule::Keep };

@@ -5,7 +5,7 @@ use pharos_model::labels::LabelSet;
 use pharos_promql::ast::{Call, ExprKind, VectorSelector};
 use pharos_promql::{Expr, FunctionId, Span};
 
-use super::{Buckets, Lowering, merged};
+use super::{Lowering, merged};
 use crate::annotation::Annotation;
 use crate::error::QueryError;
 use crate::functions::{FunctionError, HistogramStat, RangeFunction, Selection, Severity};
@@ -65,8 +65,7 @@ impl Lowering<'_> {
     }
 
     fn histogram_stat(&mut self, stat: HistogramStat, arg: &Expr, span: Span) -> Result<Plan, QueryError> {
-        let buckets = if stat.needs_totals_only() { Buckets::Unused } else { self.buckets };
-        let input = self.with_buckets(buckets, |lowering| lowering.plan(arg))?;
+        let input = self.plan(arg)?;
         let names = NameRule::of_histogram_stat(self.settings.delayed_names);
         Ok(self.map(MapFunction::HistogramStat(stat), vec![input], names, span))
     }
@@ -105,10 +104,7 @@ impl Lowering<'_> {
                     call,
                 };
 
-                // `changes` compares the buckets of native histograms.
-                let buckets = if function == RangeFunction::Changes { Buckets::Needed } else { self.buckets };
-                let selected = self.selector(&selector.selector)?;
-                let scan = self.with_buckets(buckets, |lowering| lowering.scan(selected, read, names));
+                let scan = self.scan(self.selector(&selector.selector)?, read, names);
                 let unique = self.selects_one_name(&scan.selector);
                 (Plan::vector(Op::Scan(scan), scalars, span), unique)
             }
@@ -237,7 +233,7 @@ impl Lowering<'_> {
 
         let is_scalar = |arg: &&Expr| arg.value_type() == pharos_promql::ValueType::Scalar;
         let vector = &call.args[vector_at];
-        let mut inputs = vec![self.with_buckets(Buckets::Needed, |lowering| lowering.plan(vector))?];
+        let mut inputs = vec![self.plan(vector)?];
         for arg in call.args.iter().filter(is_scalar) {
             inputs.push(self.plan(arg)?);
         }

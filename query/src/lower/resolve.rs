@@ -11,7 +11,7 @@ use crate::error::QueryError;
 /// Returns the expression with literal times and durations.
 pub(crate) fn resolve_times(expr: &Expr, settings: &Settings) -> Result<Expr, QueryError> {
     let mut resolved = expr.clone();
-    Lowering { settings, annotations: Vec::new(), buckets: Buckets::NotCounted }.resolve(&mut resolved)?;
+    Lowering { settings, annotations: Vec::new(), buckets: Buckets::Needed }.resolve(&mut resolved)?;
     Ok(resolved)
 }
 

@@ -67,7 +67,6 @@ impl Lowering<'_> {
 
     pub(super) fn subquery(&mut self, subquery: &Subquery) -> Result<(SubqueryWindow, Plan), QueryError> {
         let window = self.window(subquery)?;
-        // Detecting counter resets between the steps of a subquery needs the buckets.
-        Ok((window, self.with_buckets(Buckets::Needed, |lowering| lowering.plan(&subquery.expr))?))
+        Ok((window, self.with_buckets(Buckets::InSubquery, |lowering| lowering.plan(&subquery.expr))?))
     }
 }

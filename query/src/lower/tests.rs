@@ -304,3 +304,27 @@ fn info_metrics_are_read_at_the_time_of_the_first_selector() {
         assert_eq!(scan.selector.shift, TimeShift { offset_ms, at }, "{text}");
     }
 }
+
+#[test]
+fn buckets_are_dropped_only_below_operations_that_do_not_need_them() {
+    fn without_buckets(plan: &Plan) -> String {
+        match &plan.op {
+            Op::Scan(scan) if scan.totals_only => scan.selector.matchers[0].value.clone(),
+            _ => plan.inputs.iter().map(without_buckets).collect(),
+        }
+    }
+    for (text, want) in [
+        ("sum(rate(a[5m]))", ""),
+        ("histogram_count(sum(rate(a[5m])) / (-b or c))", "abc"),
+        ("histogram_sum(a) == histogram_avg(b)", "ab"),
+        ("histogram_quantile(0.5, a * histogram_count(b))", "b"),
+        ("histogram_count(a and histogram_stddev(b) and histogram_stdvar(c))", "a"),
+        ("histogram_count(a * resets(b[5m]) * changes(c[5m]))", "a"),
+        ("histogram_count(a + b or c - d or e == f or g </ 1)", ""),
+        ("histogram_count(a and count_values('v', b))", "a"),
+        ("histogram_count(rate(a[5m:])) + rate(histogram_count(b)[5m:])", ""),
+    ] {
+        let Query::Rows(plan) = lowered(text, &INSTANT).unwrap().query else { panic!("{text} is a vector") };
+        assert_eq!(without_buckets(&plan), want, "{text}");
+    }
+}

@@ -75,13 +75,7 @@ pub(crate) struct QueryResult {
 
 /// Evaluates an expression over series in the order given.
 pub(crate) fn evaluate(expr: &Expr, series: &[Series], settings: Settings) -> QueryResult {
-    let plain = Plain {
-        series,
-        settings,
-        remarks: RefCell::default(),
-        is_open: Cell::new(false),
-        totals_only: Cell::new(false),
-    };
+    let plain = Plain { series, settings, remarks: RefCell::default(), is_open: Cell::new(false) };
     let grid = settings.grid();
     let value = match expr.value_type() {
         ValueType::Vector if settings.native => plain.native_result(expr, &grid),
@@ -116,8 +110,6 @@ struct Plain<'a> {
     settings: Settings,
     remarks: RefCell<Remarks>,
     is_open: Cell<bool>,
-    /// Whether an enclosing function reads only the count and the sum of histograms.
-    totals_only: Cell<bool>,
 }
 
 impl Plain<'_> {

@@ -25,13 +25,6 @@ impl HistogramStat {
             Self::Stdvar => histogram.variance(),
         }
     }
-
-    /// Returns whether the statistic is independent of the buckets. All other functions need every bucket: a deviation
-    /// sums over all of them, each bucket shifts the rank of a quantile or fraction, and a reset can show in any
-    /// bucket.
-    pub fn needs_totals_only(self) -> bool {
-        matches!(self, Self::Count | Self::Sum | Self::Avg)
-    }
 }
 
 /// Fills `totals` with histograms that have the same count, sum and schema but no buckets. Resets that show only in the

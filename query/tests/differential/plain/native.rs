@@ -146,11 +146,7 @@ impl Plain<'_> {
         let is_vector = |arg: &&Expr| arg.value_type() == ValueType::Vector;
         let vector = call.args.iter().find(is_vector).expect("a function of a vector");
         let scalars: Vec<Expr> = call.args.iter().filter(|arg| !is_vector(arg)).cloned().collect();
-        let of_totals = matches!(call.function.id, F::HistogramCount | F::HistogramSum | F::HistogramAvg);
-        let outer = self.totals_only.replace(of_totals || self.totals_only.get());
-        let evaluated = both(self.native(vector, grid), self.scalars(&scalars, grid));
-        self.totals_only.set(outer);
-        let (rows, scalars) = evaluated?;
+        let (rows, scalars) = both(self.native(vector, grid), self.scalars(&scalars, grid))?;
         assemble(self, grid, |step| {
             let results = vector_at(&rows, step).into_iter().filter_map(|element| {
                 // NaN observations are in no bucket and show only in the sum. Here a NaN sum comes from arithmetic, so
@@ -235,14 +231,7 @@ impl Plain<'_> {
             let right = vector_at(&right, step);
             match binary.op.is_set() {
                 true => Ok(set(binary.op, left, right, &matcher)),
-                false => {
-                    if matches!(binary.op, BinaryOp::Add | BinaryOp::Sub) && self.totals_only.get() {
-                        // In this case upstream detects resets while it reads, and does not add a continuing counter to
-                        // one that was reset.
-                        self.leave_open();
-                    }
-                    self.match_vectors(binary, (left, right), &matcher, |a, b| apply(binary, a, b))
-                }
+                false => self.match_vectors(binary, (left, right), &matcher, |a, b| apply(binary, a, b)),
             }
         })
     }

@@ -127,8 +127,18 @@ fn sign(value: f64) -> f64 {
     }
 }
 
+/// Computes `max_of`. As in the aggregation `max`, the result is NaN only if both values are.
+pub fn max_of(a: f64, b: f64) -> f64 {
+    if a < b || a.is_nan() { b } else { a }
+}
+
+/// Computes `min_of`, which treats NaN as [`max_of`] does.
+pub fn min_of(a: f64, b: f64) -> f64 {
+    if a > b || a.is_nan() { b } else { a }
+}
+
 /// Computes Go's `math.Max`: `+Inf` wins over NaN, NaN over everything else, and 0 over -0.
-pub fn go_max(a: f64, b: f64) -> f64 {
+fn go_max(a: f64, b: f64) -> f64 {
     if a == f64::INFINITY || b == f64::INFINITY {
         f64::INFINITY
     } else if a.is_nan() || b.is_nan() {
@@ -141,7 +151,7 @@ pub fn go_max(a: f64, b: f64) -> f64 {
 }
 
 /// Computes Go's `math.Min`: `-Inf` wins over NaN, NaN over everything else, and -0 over 0.
-pub fn go_min(a: f64, b: f64) -> f64 {
+fn go_min(a: f64, b: f64) -> f64 {
     if a == f64::NEG_INFINITY || b == f64::NEG_INFINITY {
         f64::NEG_INFINITY
     } else if a.is_nan() || b.is_nan() {

@@ -5,7 +5,7 @@ use pharos_promql::duration::{DurationExpr, DurationExprKind, DurationOp, Durati
 
 use super::Settings;
 use crate::error::QueryError;
-use crate::functions::math::{go_max, go_min};
+use crate::functions::math::{max_of, min_of};
 
 /// Returns a range or subquery step in milliseconds. It must be positive.
 pub(super) fn positive_ms(value: &DurationValue, settings: &Settings) -> Result<i64, QueryError> {
@@ -65,8 +65,8 @@ fn seconds(expr: &DurationExpr, settings: &Settings) -> Result<f64, QueryError> 
                 DurationOp::Mod if right == 0.0 => return Err(rejected(expr.span, "modulo by zero")),
                 DurationOp::Mod => left % right,
                 DurationOp::Pow => left.powf(right),
-                DurationOp::MinOf => go_min(left, right),
-                DurationOp::MaxOf => go_max(left, right),
+                DurationOp::MinOf => min_of(left, right),
+                DurationOp::MaxOf => max_of(left, right),
             }
         }
     })

@@ -1,6 +1,6 @@
 //! Constant folding. It evaluates constant expressions and inlines constant arguments into the nodes that use them.
 
-use crate::functions::math::{go_max, go_min};
+use crate::functions::math::{max_of, min_of};
 use crate::plan::arithmetic::scalar_op;
 use crate::plan::{FloatBits, MapFunction, Op, Param, Plan, ScalarFunction};
 
@@ -24,8 +24,8 @@ pub(super) fn fold(mut plan: Plan) -> Plan {
 pub fn apply(function: ScalarFunction, left: f64, right: f64) -> f64 {
     match function {
         ScalarFunction::Operator(op) => scalar_op(op, left, right),
-        ScalarFunction::MinOf => go_min(left, right),
-        ScalarFunction::MaxOf => go_max(left, right),
+        ScalarFunction::MinOf => min_of(left, right),
+        ScalarFunction::MaxOf => max_of(left, right),
     }
 }
 

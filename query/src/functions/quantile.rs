@@ -31,6 +31,10 @@ pub fn quantile(phi: f64, values: &mut [f64]) -> f64 {
     }
 
     let upper = above.iter().copied().min_by(nan_first).unwrap_or(lower);
+    if lower.to_bits() == upper.to_bits() {
+        // Interpolating would add a rounding error.
+        return lower;
+    }
     lower * (1.0 - weight) + upper * weight
 }
 
@@ -58,6 +62,8 @@ mod tests {
             (0.8, &[0.0, 1.0, 2.0], 1.6),
             (1.0, &[0.0, 1.0, 2.0], 2.0),
             (0.5, &[3.0], 3.0),
+            (0.3, &[0.1, 0.1], 0.1),
+            (0.5, &[5e-324, 5e-324], 5e-324),
             (-0.1, &[1.0], f64::NEG_INFINITY),
             (1.1, &[1.0], f64::INFINITY),
             (0.5, &[f64::NAN, 1.0, 2.0], 1.0),

@@ -464,7 +464,7 @@ mod reference {
         let rank = phi * (values.len() - 1) as f64;
         let weight = rank - rank.floor();
         let upper = values.len().min(rank as usize + 2) - 1;
-        if weight == 0.0 {
+        if weight == 0.0 || values[rank as usize].to_bits() == values[upper].to_bits() {
             return values[rank as usize];
         }
         values[rank as usize] * (1.0 - weight) + values[upper] * weight

@@ -72,7 +72,7 @@ pub(super) fn quantile(phi: f64, values: &[f64]) -> f64 {
     let lower = rank.floor();
     let upper = (lower + 1.0).min((sorted.len() - 1) as f64);
     let weight = rank - lower;
-    if weight == 0.0 {
+    if weight == 0.0 || sorted[lower as usize].to_bits() == sorted[upper as usize].to_bits() {
         return sorted[lower as usize];
     }
     sorted[lower as usize] * (1.0 - weight) + sorted[upper as usize] * weight

@@ -49,7 +49,7 @@ impl Civil {
     /// becomes `i64::MIN`. Times before the start of Go's calendar wrap around to its end.
     pub fn from_value(secs: f64) -> Self {
         let representable = (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&secs);
-        let secs = if representable { secs as i64 } else { i64::MIN };
+        let secs = if representable { secs.floor() as i64 } else { i64::MIN };
         let since_start = secs.wrapping_add(GO_START_TO_EPOCH) as u64;
         let secs = i128::from(since_start) - i128::from(GO_START_TO_EPOCH);
         let days = secs.div_euclid(i128::from(SECS_PER_DAY));
@@ -112,9 +112,9 @@ mod tests {
     }
 
     #[test]
-    fn fractions_are_cut_off_toward_zero() {
+    fn a_fraction_belongs_to_the_second_that_began_before_it() {
         assert_eq!(Civil::from_value(59.999).minute, 0);
-        assert_eq!(Civil::from_value(-0.9), Civil::from_unix(0));
+        assert_eq!(Civil::from_value(-0.5), Civil::from_unix(-1));
     }
 
     #[test]

@@ -147,7 +147,9 @@ impl<'a> Generator<'a> {
             3 => format!("round({vector})"),
             4 => format!("round({vector}, {})", self.pick(&["0.5", "0.1", "10", "0"])),
             5 => format!("{}()", self.pick(&DATES)),
-            6 => format!("{}({vector})", self.pick(&DATES)),
+            6 if self.is_today() => format!("{}({vector})", self.pick(&DATES)),
+            // Prometheus 2.42 rounds a negative time up.
+            6 => format!("{}(floor({vector}))", self.pick(&DATES)),
             _ => format!("{}({vector})", self.pick(&MATH)),
         }
     }

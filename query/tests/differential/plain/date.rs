@@ -11,7 +11,7 @@ pub(super) fn part(id: FunctionId, secs: f64) -> Option<f64> {
     if secs.is_nan() || secs.abs() > SECS_MAX {
         return None;
     }
-    let secs = secs as i64;
+    let secs = secs.floor() as i64;
     let days = secs.div_euclid(DAY_SECS);
     let of_day = secs.rem_euclid(DAY_SECS);
     let (year, day_of_year) = year_and_day(days);

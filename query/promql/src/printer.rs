@@ -47,7 +47,7 @@ impl Display for Expr {
 impl Display for NumberLiteral {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.is_duration {
-            f.write_str(&duration::format_ms((self.value * 1e9) as i64 / 1_000_000))
+            f.write_str(&duration::format_ms((self.value * 1000.0).round() as i64))
         } else {
             f.write_str(&number::format_f(self.value))
         }

@@ -388,3 +388,10 @@ fn spans_do_not_make_expressions_different() {
     }
     assert_ne!(parse("foo + 1"), parse("foo + 1s"));
 }
+
+#[test]
+fn a_duration_keeps_its_milliseconds() {
+    for ms in 1..1000 {
+        check_same(&[&format!("x[(1s{ms}ms)]"), &format!("x offset (1m{ms}ms * 2)"), &format!("-2s{ms}ms")]);
+    }
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pharos_alerting::annotations::Annotations;
-use pharos_model::labels::METRIC_NAME;
+use pharos_model::labels::{METRIC_NAME, TYPE_LABEL, UNIT_LABEL};
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, TimestampMs};
 
@@ -231,10 +231,14 @@ impl Alert {
 
 /// Builds the labels that identify an alert: those of the result, overridden by the rule's expanded labels, and finally
 /// by `alertname`.
+///
+/// An alert has no `__type__` or `__unit__`, unless `is_active` says that it is already active with them, as
+/// one of an older release or Prometheus can be. Other labels would resolve it and start its `for` over.
 pub fn identity<'a>(
     rule: &AlertingRule,
     result: &LabelSet,
     expanded: impl IntoIterator<Item = (&'a str, &'a str)>,
+    is_active: impl FnOnce(&LabelSet) -> bool,
 ) -> LabelSet {
     let mut labels = result.to_builder();
     labels.remove(METRIC_NAME);
@@ -242,7 +246,24 @@ pub fn identity<'a>(
         labels.set(name, value);
     }
     labels.set(ALERT_NAME, &rule.name);
-    labels.build()
+    let labels = labels.build();
+
+    let has_metadata = labels.iter().any(|label| is_metadata_label(label.name));
+    if has_metadata && !is_active(&labels) { labels.filter(|name| !is_metadata_label(name)) } else { labels }
+}
+
+/// Returns the labels that all alerts of a rule have.
+pub(crate) fn fixed_labels(rule: &AlertingRule) -> impl Iterator<Item = (&str, &str)> {
+    let plain = rule.labels.iter().filter(|(_, template)| template.is_plain());
+    plain
+        .map(|(name, template)| (name.as_str(), template.text()))
+        .filter(|(name, _)| *name != ALERT_NAME && !is_metadata_label(name))
+        .chain([(ALERT_NAME, rule.name.as_str())])
+}
+
+/// Returns whether a label describes a metric, and therefore no alert.
+fn is_metadata_label(name: &str) -> bool {
+    matches!(name, METRIC_NAME | TYPE_LABEL | UNIT_LABEL)
 }
 
 /// Returns the memory that an alert is charged. Each notification links to the expression of its rule.

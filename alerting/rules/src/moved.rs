@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::alert::{ALERT_NAME, ALERT_STATE, Alert, identity_of_series};
+use super::alert::{ALERT_STATE, Alert, fixed_labels, identity_of_series};
 use super::configured_group::ConfiguredGroup;
 use super::group::Rule;
 use super::state::GroupState;
@@ -35,9 +35,7 @@ impl AlertingRules {
         for configured in groups {
             for rule in &configured.group.rules {
                 let Rule::Alerting(rule) = rule else { continue };
-                let plain = rule.labels.iter().filter(|(name, template)| template.is_plain() && *name != ALERT_NAME);
-                let labels = plain.map(|(name, template)| (name.clone(), template.text().to_owned()));
-                let labels = labels.chain([(ALERT_NAME.to_owned(), rule.name.clone())]).collect();
+                let labels = fixed_labels(rule).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
                 let location = Location { group: configured.key(), interval_ms: configured.interval_ms, labels };
                 rules.entry(rule.query.clone()).or_default().push(location);
             }

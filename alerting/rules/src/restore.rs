@@ -11,7 +11,7 @@ use pharos_model::matcher::{MatchOp, Matcher};
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 
 use super::alert::{
-    ALERT_NAME, ALERTS, ALERTS_FOR_STATE, Alert, AlertState, Alerts, RestoredAlert, identity_of_series,
+    ALERT_NAME, ALERTS, ALERTS_FOR_STATE, Alert, AlertState, Alerts, RestoredAlert, fixed_labels, identity_of_series,
 };
 use super::configured_group::ConfiguredGroup;
 use super::group::{AlertingRule, Group, RecordingRule, Rule};
@@ -301,10 +301,7 @@ pub(crate) fn writers<'a>(group: &'a Group, series: &'a LabelSet) -> impl Iterat
             series.metric_name() == Some(&rule.name) && rule.labels.iter().all(has)
         }
         Rule::Alerting(rule) => {
-            let mut plain = rule.labels.iter().filter(|(_, template)| template.is_plain());
-            is_of_alert
-                && series.get(ALERT_NAME) == Some(&rule.name)
-                && plain.all(|(name, template)| series.get_or_empty(name) == template.text())
+            is_of_alert && fixed_labels(rule).all(|(name, value)| series.get_or_empty(name) == value)
         }
     };
     group.rules.iter().enumerate().filter(move |(_, rule)| writes(rule)).map(|(at, _)| at)

@@ -59,7 +59,10 @@ impl Metrics {
     }
 
     pub(crate) fn put(&self, name: &str, label: &str, ts: TimestampMs, value: f64) {
-        let labels = LabelSet::from_pairs([("__name__", name), ("a", label)]);
+        self.put_series(LabelSet::from_pairs([("__name__", name), ("a", label)]), ts, value);
+    }
+
+    pub(crate) fn put_series(&self, labels: LabelSet, ts: TimestampMs, value: f64) {
         self.series.lock().unwrap().entry(labels).or_default().insert(ts, Point::Float(value));
     }
 }

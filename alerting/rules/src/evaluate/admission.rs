@@ -6,7 +6,7 @@ use pharos_alerting::annotations::Annotations;
 use pharos_alerting::budget::{Account, Growth, OverBudget};
 use pharos_model::LabelSet;
 
-use super::super::alert::charged_bytes;
+use super::super::alert::{Alert, charged_bytes};
 use super::super::state::RuleState;
 use super::super::store::Store;
 use super::omitted::Omitted;
@@ -40,6 +40,11 @@ impl<'a> Admission<'a> {
 
     pub(super) fn has_budget(&self) -> bool {
         self.account.is_some()
+    }
+
+    /// Returns whether an alert of the rule is pending or firing, or may be resumed.
+    pub(super) fn is_active(&self, labels: &LabelSet) -> bool {
+        self.before.alerts.get(labels).is_some_and(Alert::is_active) || self.before.restored_alerts.contains_key(labels)
     }
 
     /// Returns the last annotations of an alert that the rule has, or may resume.

@@ -71,7 +71,7 @@ impl<'a> TemplateExpander<'a> {
             let template_data = TemplateData::new(&element, external_labels, external_url);
             let labels = self.expand_all(&rule.labels, &template_data).await?;
             let pairs = labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-            let identity = alert::identity(rule, &element.labels, pairs);
+            let identity = alert::identity(rule, &element.labels, pairs, |labels| admission.is_active(labels));
 
             let mut annotations = admission.known(&identity);
             if annotations.is_some() || admission.refusal.is_none() {

@@ -7,11 +7,22 @@ use pharos_promql::ParserOptions;
 use super::super::check::{UnknownKeys, read_groups};
 use super::super::order::sequential;
 use super::*;
+use crate::alert::Alert;
 use crate::testing::Metrics;
 
 /// Evaluates a group `times` times, 10 ms apart, calling `before` ahead of each evaluation. Returns the rules' errors
 /// from the last one.
 fn evaluate(store: &Metrics, group: &str, times: i64, before: impl Fn(TimestampMs)) -> Vec<Option<String>> {
+    evaluate_from(store, group, times, |at, _| before(at))
+}
+
+/// The same, but `before` may change the state.
+fn evaluate_from(
+    store: &Metrics,
+    group: &str,
+    times: i64,
+    before: impl Fn(TimestampMs, &mut GroupState),
+) -> Vec<Option<String>> {
     let text = format!("groups:\n- name: g\n  {}\n", group.replace('\n', "\n  "));
     let group = read_groups(&text, UnknownKeys::Rejected, &ParserOptions::default()).unwrap().groups.remove(0);
     let external_labels = LabelSet::from_pairs([("region", "eu")]);
@@ -31,7 +42,7 @@ fn evaluate(store: &Metrics, group: &str, times: i64, before: impl Fn(TimestampM
     };
     let mut state = GroupState::new(&group);
     for at in (1..=times).map(|time| time * 10) {
-        before(at);
+        before(at, &mut state);
         block_on(context.evaluate(&group, &mut state, at, &|_, _| {})).unwrap();
     }
     state.rules.into_iter().map(|rule| rule.error.or(rule.limit_error).or(rule.template_error)).collect()
@@ -110,6 +121,33 @@ fn alerts_write_their_state_and_end_the_one_before() {
     ];
     assert_eq!(store.written("ALERTS"), alerts);
     assert_eq!(store.written("ALERTS_FOR_STATE"), [r#"{a="1", alertname="A", v="1"} 10 0, 20 0"#]);
+}
+
+#[test]
+fn alerts_have_no_type_or_unit_but_their_templates_see_them() {
+    let store = Metrics::default();
+    store.put_series(LabelSet::from_pairs([("__name__", "up"), ("__type__", "gauge")]), 5, 1.0);
+    evaluate(&store, "rules: [{alert: A, expr: up, labels: {__unit__: s, t: '{{ $labels.__type__ }}'}}]", 1, |_| {});
+    assert_eq!(store.written("ALERTS"), [r#"{alertname="A", alertstate="firing", t="gauge"} 10 1"#]);
+    assert_eq!(store.written("ALERTS_FOR_STATE"), [r#"{alertname="A", t="gauge"} 10 0"#]);
+}
+
+#[test]
+fn an_alert_that_began_with_a_type_keeps_it_until_it_is_resolved() {
+    let store = Metrics::default();
+    let up = LabelSet::from_pairs([("__name__", "up"), ("__type__", "gauge")]);
+    evaluate_from(&store, "rules: [{alert: A, expr: up, for: 10ms}]", 4, |at, state| {
+        store.put_series(up.clone(), at, if at == 30 { stale_nan() } else { 1.0 });
+        if at == 10 {
+            let labels = LabelSet::from_pairs([("__type__", "gauge"), ("alertname", "A")]);
+            Arc::make_mut(&mut state.rules[0].alerts).insert(labels, Alert::pending_since(0));
+        }
+    });
+    let alerts = [
+        r#"{__type__="gauge", alertname="A", alertstate="firing"} 10 1, 20 1, 30 stale"#,
+        r#"{alertname="A", alertstate="pending"} 40 1"#,
+    ];
+    assert_eq!(store.written("ALERTS"), alerts);
 }
 
 #[test]

@@ -133,6 +133,9 @@ impl Default for EngineOptions {
     }
 }
 
+/// The HTTP header that carries [`QueryOptions::use_start_timestamps`].
+pub const START_TIMESTAMPS_HEADER: &str = "x-prometheus-use-start-timestamps";
+
 /// Per-query options.
 #[derive(Clone, Debug, Default)]
 pub struct QueryOptions {
@@ -140,6 +143,8 @@ pub struct QueryOptions {
     pub timeout: Option<Duration>,
     /// Overrides [`EngineOptions::lookback`].
     pub lookback: Option<Duration>,
+    /// Overrides [`EngineOptions::use_start_timestamps`].
+    pub use_start_timestamps: Option<bool>,
     /// Whether to fill in `QueryStats::samples_per_step`.
     pub per_step_stats: bool,
     /// Whether to skip both reading from and writing to the results cache.

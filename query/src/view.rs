@@ -101,6 +101,8 @@ pub struct SourceRequest<'a> {
     /// The evaluation times. A single one means an instant query.
     pub grid: Grid,
     pub lookback: Duration,
+    /// If this is `None`, the flags of the source decide.
+    pub use_start_timestamps: Option<bool>,
     pub ends: Instant,
     /// The views and clusters that the query has passed through.
     pub read_path: &'a str,

@@ -213,6 +213,26 @@ def test_a_failed_source_gives_an_error_or_a_flagged_result(group, pharos, mock,
     region.released.set()
 
 
+@pytest.mark.parametrize("features", ["st-storage", "st-storage,use-start-timestamps"])
+def test_a_header_decides_whether_a_query_and_its_sources_use_start_timestamps(group, pharos, features):
+    """The release ignored the header."""
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, f"--enable-feature={features}").ready()
+    # The counter starts over before each sample, which its values do not show.
+    end = now() // MINUTE * MINUTE - 30 * MINUTE
+    samples = b"".join(field(2, field(1, 5.0) + field(2, at) + field(3, at - 1000)) for at in range(end - 2 * MINUTE, end + 1, MINUTE))
+    request = b"".join(field(4, symbol) for symbol in ["", "__name__", "jobs_total"]) + field(5, field(1, varint(1) + varint(2)) + samples)
+    version = {"Content-Type": "application/x-protobuf;proto=io.prometheus.write.v2.Request", "X-Prometheus-Remote-Write-Version": "2.0.0"}
+    assert server.ask("POST", "/api/v1/write", compressed(request), WRITE_HEADERS | version)[0] == 204
+    define(server, eu={"tenant": "anonymous"}, us={"urls": [url(server)]})
+
+    name = "X-Prometheus-Use-Start-Timestamps"
+    steps = {"query": "resets(jobs_total[10m])", "start": end / 1000, "end": end / 1000 + 60, "step": 60}
+    for header, resets in [({}, 2 if "use" in features else 0), ({name: "true"}, 2), ({name: "false"}, 0)]:
+        for tenant, count in [({}, 2), (VIEW, 4)]:
+            assert list(points(data(server, "query_range", tenant | header, **steps)).values()) == [resets] * count, (header, tenant)
+    assert get(server, "query", {name: "maybe"}, query="1")[0] == 400
+
+
 def test_a_lookup_says_that_a_source_has_applied_its_own_limit(group, pharos, mock):
     truncated = "results truncated due to limit"
     source = mock(lambda _: as_json({"status": "success", "data": ["api", "db"], "warnings": [truncated]}))

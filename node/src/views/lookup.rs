@@ -197,7 +197,15 @@ impl Asked<'_> {
         let memory = self.memory;
         let charge = move |bytes: usize| memory.try_grow(bytes).map_err(QueryError::from);
         let ends = Instant::now() + app.flags.query_timeout;
-        let call = Call { method, path, params: self.params(), ends, read_path: self.read_path, charge: &charge };
+        let call = Call {
+            method,
+            path,
+            params: self.params(),
+            ends,
+            read_path: self.read_path,
+            use_start_timestamps: None,
+            charge: &charge,
+        };
         let decode: fn(&[u8], &SentSecrets) -> Result<Found, SourceError> =
             if matches!(self.kind, LookupKind::Series) { series_in } else { strings_in };
         source.call(&call, decode).await

@@ -15,6 +15,7 @@ use pharos_ingest::compression::{BodyCollector, BodyError, BodyLimits, Encoding}
 use pharos_model::duration::format_ms;
 use pharos_model::{TimestampMs, metrics, redact};
 use pharos_query::QueryError;
+use pharos_query::engine::START_TIMESTAMPS_HEADER;
 use pharos_query::source::RemoteMemory;
 use pharos_query::view::{RemoteSource, SourceError, SourceRequest, SourceResponse};
 use pharos_remote_read::PATH_HEADER;
@@ -70,6 +71,7 @@ pub(super) struct Call<'a> {
     pub params: Vec<(&'static str, String)>,
     pub ends: Instant,
     pub read_path: &'a str,
+    pub use_start_timestamps: Option<bool>,
     /// Charges bytes to the caller's memory.
     pub charge: &'a (dyn Fn(usize) -> Result<(), QueryError> + Sync),
 }
@@ -82,7 +84,7 @@ impl RemoteSource for HttpSource {
         request: SourceRequest<'a>,
         memory: &'a RemoteMemory,
     ) -> BoxFuture<'a, Result<SourceResponse, SourceError>> {
-        let SourceRequest { text, grid, lookback, ends, read_path } = request;
+        let SourceRequest { text, grid, lookback, use_start_timestamps, ends, read_path } = request;
         let mut params = vec![
             ("query", text.to_owned()),
             ("lookback_delta", format!("{}ms", lookback.as_millis())),
@@ -103,7 +105,8 @@ impl RemoteSource for HttpSource {
         Box::pin(async move {
             let charge = move |bytes: usize| memory.try_grow(bytes);
             let path = vec![endpoint.to_owned()];
-            let call = Call { method: Method::POST, path, params, ends, read_path, charge: &charge };
+            let call =
+                Call { method: Method::POST, path, params, ends, read_path, use_start_timestamps, charge: &charge };
             self.call(&call, response::query).await
         })
     }
@@ -240,6 +243,9 @@ impl HttpSource {
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         if let Ok(path) = HeaderValue::from_str(call.read_path) {
             headers.insert(PATH_HEADER, path);
+        }
+        if let Some(is_used) = call.use_start_timestamps {
+            headers.insert(START_TIMESTAMPS_HEADER, HeaderValue::from_static(if is_used { "true" } else { "false" }));
         }
         if let Some(tenant) = &self.config.tenant {
             headers.insert("x-scope-orgid", HeaderValue::from_str(tenant.as_str()).expect("a tenant ID is ASCII"));

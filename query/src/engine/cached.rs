@@ -150,6 +150,7 @@ impl QueryRun<'_> {
             phase_ms: steps.first_ms.rem_euclid(steps.step_ms),
             lookback_ms: settings.lookback_ms,
             subquery_step_ms: settings.subquery_step_ms,
+            use_start_timestamps: settings.use_start_timestamps,
         };
 
         Some(CacheableQuery { key, plan, reach, steps, until_ms, settled })

@@ -161,7 +161,7 @@ impl QueryRun<'_> {
 
         query.priority = self.registered.priority();
         query.type_and_unit_labels = engine.options.type_and_unit_labels;
-        query.use_start_timestamps = engine.options.use_start_timestamps;
+        query.use_start_timestamps = self.settings().use_start_timestamps;
         query.resolution = self.options.resolution;
         query.estimates = engine.workers.as_ref().is_none_or(|workers| workers.channels.supports(Feature::Estimates));
         query.shared_scans = self.options.shared_scans.clone();
@@ -318,7 +318,7 @@ impl Engine {
             subquery_step_ms: self.subquery_step_ms.load(Ordering::Relaxed),
             delayed_names: options.delayed_name_removal,
             type_and_unit_labels: options.type_and_unit_labels,
-            use_start_timestamps: options.use_start_timestamps,
+            use_start_timestamps: query.use_start_timestamps.unwrap_or(options.use_start_timestamps),
         }
     }
 }

@@ -225,6 +225,7 @@ impl QueryRun<'_> {
             text: &request.text,
             grid: request.grid,
             lookback: self.options.lookback.unwrap_or(self.engine.options.lookback),
+            use_start_timestamps: self.options.use_start_timestamps,
             ends: asking.ends,
             read_path: &asking.read_path,
         };
@@ -260,6 +261,7 @@ impl QueryRun<'_> {
         let options = QueryOptions {
             timeout: Some(request.ends.saturating_duration_since(Instant::now())),
             lookback: Some(request.lookback),
+            use_start_timestamps: request.use_start_timestamps,
             source: self.options.source.clone(),
             bypass_cache: self.options.bypass_cache,
             resolution: self.options.resolution,

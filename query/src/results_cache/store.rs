@@ -26,6 +26,7 @@ pub struct Key {
     pub phase_ms: i64,
     pub lookback_ms: i64,
     pub subquery_step_ms: i64,
+    pub use_start_timestamps: bool,
 }
 
 /// The cached results of one query.
@@ -126,6 +127,7 @@ mod tests {
             phase_ms: 0,
             lookback_ms: 300_000,
             subquery_step_ms: 60_000,
+            use_start_timestamps: false,
         }
     }
 

@@ -162,11 +162,8 @@ impl Params {
 
     /// Parses a boolean as Go does. An absent parameter is `false`.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, ApiError> {
-        match self.get(name) {
-            None | Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
-            Some("1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
-            Some(_) => Err(ApiError::invalid_parameter(name, format!("unable to parse boolean \"{name}\" argument"))),
-        }
+        let invalid = || ApiError::invalid_parameter(name, format!("unable to parse boolean \"{name}\" argument"));
+        self.get(name).map_or(Ok(false), |text| parse_bool(text).ok_or_else(invalid))
     }
 
     /// Parses a limit of the metadata endpoints. A negative or absent value means no limit, but zero is a real limit.
@@ -209,6 +206,15 @@ fn parse_time(text: &str) -> Result<TimestampMs, String> {
     match DateTime::parse_from_rfc3339(text) {
         Ok(time) => Ok(time.timestamp_millis()),
         Err(_) => Err(format!("cannot parse {} to a valid timestamp", pharos_model::labels::quote(text))),
+    }
+}
+
+/// Parses a boolean like Go's `strconv.ParseBool`.
+pub(crate) fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        _ => None,
     }
 }
 

@@ -182,6 +182,8 @@ fn queries_with_different_parameters_are_cached_separately() {
     let whole = fixture.evaluate(text, start, end);
     let lookback = QueryOptions { lookback: Some(Duration::from_secs(10)), ..QueryOptions::default() };
     assert!(fixture.evaluate_with(text, start, end, lookback).stats.total_queryable_samples > 0);
+    let starts = QueryOptions { use_start_timestamps: Some(true), ..QueryOptions::default() };
+    assert_eq!(fixture.evaluate_with(text, start, end, starts).stats.total_queryable_samples, whole);
     fixture.engine.set_subquery_step(Duration::from_secs(30));
     assert!(fixture.evaluate(text, start, end) > whole);
     assert_eq!(fixture.evaluate(text, start, end), 0);

@@ -11,7 +11,7 @@ use pharos_model::{LabelSet, ReadScope};
 use pharos_node::json::StatsDetail;
 use pharos_node::{App, IndexRequest};
 use pharos_promql::ast::Expr;
-use pharos_query::engine::{QueryRange, Reader};
+use pharos_query::engine::{QueryRange, Reader, START_TIMESTAMPS_HEADER};
 use pharos_query::resolution::{Resolution, UnknownResolution};
 use pharos_query::{QueryOptions, QueryOutcome, Value, Warning};
 use pharos_remote_read::PATH_HEADER;
@@ -21,7 +21,7 @@ use pharos_write::tenant_limits::{CheckedQuery, spellings};
 use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
 use super::super::json;
-use super::super::params::Params;
+use super::super::params::{Params, parse_bool};
 use super::super::patterns::parse_params;
 use super::super::request_origin::RequestOrigin;
 use super::partial::{allows_partial, completeness, evaluate, uncached_if_partial};
@@ -165,6 +165,7 @@ pub(super) fn options(params: &Params, headers: &HeaderMap) -> Result<(QueryOpti
     let options = QueryOptions {
         timeout: duration("timeout")?,
         lookback: duration("lookback_delta")?.filter(|delta| !delta.is_zero()),
+        use_start_timestamps: use_start_timestamps(headers)?,
         per_step_stats: stats == StatsDetail::All,
         bypass_cache: params.flag("nocache")? || is_no_store(headers) || stats != StatsDetail::None,
         partial_response: allows_partial(params),
@@ -184,6 +185,16 @@ pub(super) fn resolution(app: &App, params: &Params) -> Result<Resolution, ApiEr
         None => app.flags.query_resolution,
     };
     Ok(if app.node.has_downsampled() { wanted } else { Resolution::Raw })
+}
+
+fn use_start_timestamps(headers: &HeaderMap) -> Result<Option<bool>, ApiError> {
+    let Some(value) = headers.get(START_TIMESTAMPS_HEADER).filter(|value| !value.is_empty()) else { return Ok(None) };
+    match value.to_str().ok().and_then(parse_bool) {
+        Some(is_used) => Ok(Some(is_used)),
+        None => Err(ApiError::bad_data(format!(
+            "error parsing X-Prometheus-Use-Start-Timestamps header: {value:?} is neither true nor false"
+        ))),
+    }
 }
 
 fn is_no_store(headers: &HeaderMap) -> bool {

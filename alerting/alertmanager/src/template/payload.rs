@@ -28,9 +28,12 @@ pub(super) fn printed(value: &Value, print: &impl Fn(&str) -> Result<String, Str
     })
 }
 
-/// Converts rendered text to a value. Text that parses as a YAML value other than a string becomes that value, and is
-/// not rendered again.
+/// Converts rendered text to a value. A JSON string, such as one from `toJson`, is decoded. Text that parses as a YAML
+/// value other than a string becomes that value, and is not rendered again. Other text stays as it is.
 fn parse_rendered(text: String) -> Json {
+    if let Ok(decoded) = serde_json::from_str(&text) {
+        return Json::String(decoded);
+    }
     let read = first_document(&text).ok().and_then(|(root, _)| match root {
         Some(root) => of_yaml(&root, false, &Work::default()),
         None => Some(Json::Null),

@@ -70,6 +70,24 @@ fn a_field_prints_its_value() {
     assert_eq!(serde_json::to_value(texts.data(1)).unwrap()["truncatedAlerts"], 1);
 }
 
+#[test]
+fn a_json_string_in_a_payload_is_decoded_once_and_other_text_stays() {
+    let message = message();
+    let templates = Arc::new(Templates::default());
+    let texts = templates.texts(&message);
+    for (template, expected) in [
+        ("{{ `15129` | toJson }}", "15129"),
+        ("{{ `` | toJson }}\n", ""),
+        ("{{ `<a>: \"b\"\nc` | toJson }}", "<a>: \"b\"\nc"),
+        ("{{ `a` | toJson | toJson }}", "\"a\""),
+        ("\"a\" # b", "\"a\" # b"),
+        ("'a'", "'a'"),
+    ] {
+        let payload = Value::Text(template.into());
+        assert_eq!(texts.value(&payload), Ok(expected.into()), "{template}");
+    }
+}
+
 fn check_error(template: &str, error: &str) {
     let message = message();
     let failed = Arc::new(Templates::default()).texts(&message).text(template).expect_err(template);

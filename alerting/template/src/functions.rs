@@ -35,8 +35,6 @@ pub(crate) enum Type {
     Text,
     Sample,
     Samples,
-    /// Any list of strings.
-    Texts,
     /// `[]interface {}`
     List,
     Time,
@@ -49,7 +47,6 @@ impl Type {
             Self::Text => "string",
             Self::Sample => "*template.sample",
             Self::Samples => "template.queryResult",
-            Self::Texts => "[]string",
             Self::List => "[]interface {}",
             Self::Time => "time.Time",
         }
@@ -61,9 +58,6 @@ impl Type {
             Self::Text => matches!(value, Value::Text(_)),
             Self::Sample => matches!(value, Value::Sample(_)),
             Self::Samples => matches!(value, Value::Samples(_)),
-            Self::Texts => {
-                matches!(value, Value::List(list) if matches!(list.kind, ListKind::Texts | ListKind::Strings))
-            }
             Self::List => matches!(value, Value::List(list) if list.kind == ListKind::Any),
             Self::Time => matches!(value, Value::Time(_)),
         }
@@ -98,7 +92,7 @@ const fn first(name: &'static str, wanted: bool) -> Function {
     Function { name, takes: &[Any], more: Some(Any), run: Run::First(wanted) }
 }
 
-use Type::{Any, List, Sample, Samples, Text, Texts, Time};
+use Type::{Any, List, Sample, Samples, Text, Time};
 
 const FUNCTIONS_OF_GO: &[Function] = &[
     first("and", false),
@@ -159,7 +153,7 @@ const FUNCTIONS_OF_NOTIFICATIONS: &[Function] = &[
     function("toLower", &[Text], rules::to_lower),
     function("title", &[Text], notifications::title),
     function("trimSpace", &[Text], notifications::trim_space),
-    function("join", &[Text, Texts], notifications::join),
+    function("join", &[Text, Any], notifications::join),
     function("match", &[Text, Text], rules::matches),
     function("safeHtml", &[Text], notifications::safe_html),
     function("safeUrl", &[Text], notifications::safe_url),
@@ -171,6 +165,7 @@ const FUNCTIONS_OF_NOTIFICATIONS: &[Function] = &[
     function("tz", &[Text, Time], notifications::tz),
     function("now", &[], notifications::now),
     function("since", &[Time], notifications::since),
+    function("addDuration", &[Text, Time], notifications::add_duration),
     function("humanizeDuration", &[Any], rules::humanize_duration),
     function("toDate", &[Text, Text], notifications::to_date),
     function("mustToDate", &[Text, Text], notifications::must_to_date),

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use base64::engine::general_purpose::URL_SAFE;
 use base64::{DecodeError, Engine as _};
+use chrono::TimeDelta;
+use pharos_model::go_duration;
 
 use super::time::{Time, Zone};
 use super::value::collection::{List, ListKind, Map, check_bytes};
@@ -38,7 +40,11 @@ pub(crate) fn trim_space(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
 
 pub(crate) fn join(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     let separator = text(&arguments[0]);
-    let list = list_of(&arguments[1]);
+    let list = match &arguments[1] {
+        Value::List(list) => list,
+        Value::Missing => return Ok(Value::text("")),
+        other => return Err(Stop::failed(format!("join expects a slice or array, got {}", other.type_name()))),
+    };
     check_bytes(separator.len().saturating_mul(list.items.len()))?;
     Ok(Value::text(list.join(separator)))
 }
@@ -101,6 +107,13 @@ pub(crate) fn now(environment: &Environment<'_>, _: &[Value]) -> Outcome {
 
 pub(crate) fn since(environment: &Environment<'_>, arguments: &[Value]) -> Outcome {
     Ok(Value::Duration(Time::from_milliseconds(environment.now_ms).since(time(&arguments[0]))))
+}
+
+/// Moves a time by a duration such as `-30m`, and returns it in Unix milliseconds.
+pub(crate) fn add_duration(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    let by = TimeDelta::nanoseconds(go_duration::parse_ns(text(&arguments[0])).map_err(Stop::Failed)?);
+    let moved = time(&arguments[1]).at.checked_add_signed(by).ok_or_else(|| Stop::failed("time is out of range"))?;
+    Ok(Value::Int(moved.timestamp_millis()))
 }
 
 /// Parses a time, and returns the zero time if the text does not match the layout.

@@ -94,6 +94,26 @@ fn check_error(template: &str, error: &str) {
     assert!(failed.ends_with(error), "{template}: {failed}");
 }
 
+fn check_text(template: &str, expected: &str) {
+    let message = message();
+    assert_eq!(Arc::new(Templates::default()).texts(&message).text(template).as_deref(), Ok(expected), "{template}");
+}
+
+#[test]
+fn any_list_can_be_joined() {
+    check_text("{{ list `a` 1 2.5 true nil (list 1 2) | join `,` }}", "a,1,2.5,true,<nil>,[1 2]");
+    check_text("{{ .CommonLabels.SortedPairs | join `,` }}", "{alertname Down},{severity page}");
+    check_text("{{ join `,` list }}|{{ join `,` nil }}", "|");
+    check_error("{{ join `,` 1 }}", "join expects a slice or array, got int");
+}
+
+#[test]
+fn adding_a_duration_gives_unix_milliseconds() {
+    check_text("{{ addDuration `-30m` (index .Alerts 0).StartsAt }}", "1767223800000");
+    check_text("{{ now | tz `Asia/Tokyo` | addDuration `1h0.5s` }}", "1767229300500");
+    check_error("{{ addDuration `1d` now }}", "time: unknown unit \"d\" in duration \"1d\"");
+}
+
 #[test]
 fn no_template_runs_or_grows_without_end() {
     let grow =

@@ -173,7 +173,8 @@ impl List {
     }
 
     pub fn join(&self, separator: &str) -> String {
-        let texts: Vec<String> = self.items.iter().map(ToString::to_string).collect();
+        let text = |item: &Value| if matches!(item, Value::Missing) { "<nil>".to_owned() } else { item.to_string() };
+        let texts: Vec<String> = self.items.iter().map(text).collect();
         texts.join(separator)
     }
 }

@@ -13,6 +13,8 @@ use crate::config::Telegram;
 
 /// <https://core.telegram.org/bots/api#sendmessage>
 const TEXT_CHARS_MAX: usize = 4096;
+/// Telegram rejects a longer text before it reads the markup.
+const HTML_BYTES_MAX: usize = 32 << 10;
 /// A substring of Telegram's error for invalid markup.
 const UNREADABLE: &str = "can't parse entities";
 
@@ -73,10 +75,11 @@ impl Service for Telegram {
 
 /// Returns the text and its parse mode. Telegram rejects truncated HTML, so a text that is too long loses its markup.
 fn fit_html(html: String) -> (String, &'static str) {
-    if html.chars().nth(TEXT_CHARS_MAX).is_none() {
+    let visible = without_markup(&html);
+    if html.len() <= HTML_BYTES_MAX && visible.chars().nth(TEXT_CHARS_MAX).is_none() {
         return (html, "HTML");
     }
-    (truncate_chars(&without_markup(&html), TEXT_CHARS_MAX), "")
+    (truncate_chars(&visible, TEXT_CHARS_MAX), "")
 }
 
 /// Removes the tags, and decodes the character references that Telegram knows.
@@ -158,6 +161,14 @@ mod tests {
             assert_eq!(sent.bodies[0]["text"].as_str().unwrap().chars().count(), 4096, "{mode}");
             assert_eq!(sent.bodies[0]["parse_mode"], sent_mode);
         }
+    }
+
+    #[test]
+    fn only_visible_text_counts_towards_the_limit() {
+        let link = |url_bytes, chars| format!("<a href=\"{}\">{}</a>", "u".repeat(url_bytes), "&lt;".repeat(chars));
+        assert_eq!(fit_html(link(5000, 4096)), (link(5000, 4096), "HTML"));
+        assert_eq!(fit_html(link(1, 4097)).1, "");
+        assert_eq!(fit_html(link(HTML_BYTES_MAX, 1)), ("<".to_owned(), ""));
     }
 
     #[test]

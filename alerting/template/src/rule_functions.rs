@@ -1,6 +1,6 @@
 //! The functions that Prometheus provides to rule templates.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use pharos_model::duration;
@@ -273,11 +273,19 @@ pub(crate) fn strip_port(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
 pub(crate) fn strip_domain(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     let address = text(&arguments[0]);
     let (host, port) = split_host_port(address).unwrap_or((address, ""));
-    if host.parse::<IpAddr>().is_ok() {
+    if is_ip_address(host) {
         return Ok(Value::text(address));
     }
     let name = host.split('.').next().unwrap_or_default();
     Ok(Value::text(if port.is_empty() { name.to_owned() } else { format!("{name}:{port}") }))
+}
+
+/// An IPv6 address may end with a zone, such as `%eth0.100`.
+fn is_ip_address(host: &str) -> bool {
+    match host.split_once('%') {
+        Some((address, zone)) => !zone.is_empty() && address.parse::<Ipv6Addr>().is_ok(),
+        None => host.parse::<IpAddr>().is_ok(),
+    }
 }
 
 pub(crate) fn graph_link(_: &Environment<'_>, arguments: &[Value]) -> Outcome {

@@ -148,6 +148,8 @@ fn texts_are_changed_as_in_prometheus() {
             "{{ stripPort $labels.instance }} {{ stripDomain $labels.instance }} {{ stripDomain \"1.2.3.4:80\" }}",
             "a.example a:9100 1.2.3.4:80",
         ),
+        ("{{ stripDomain `[fe80::1%eth0.100]:9100` }}", "[fe80::1%eth0.100]:9100"),
+        ("{{ stripDomain `fe80::1%eth0.100` }} {{ stripDomain `a.example%b:80` }}", "fe80::1%eth0.100 a:80"),
         ("{{ tableLink \"a > b\" }}", "/graph?g0.expr=a+%3E+b&g0.tab=1"),
         ("{{ externalURL }} {{ pathPrefix }}", "http://h:9090/p /p"),
         ("{{ range args \"a\" 2 }}{{ . }},{{ end }}", "a,2,"),

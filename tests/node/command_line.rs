@@ -245,6 +245,13 @@ fn test_promql_counts_and_names_the_failing_line() {
     let stdout = text(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{stdout}");
     assert!(stdout.contains("a.test 1/2") && stdout.contains("line 7"), "{stdout}");
+
+    std::fs::write(&script, "load 1m\n  evals 1\n\neval instant at 0 1\n  1\n\neval_fail instant at 0 1\n\nlod\n")
+        .unwrap();
+    let output = run(&["test", "promql", script.to_str().unwrap()]);
+    let stdout = text(&output.stdout);
+    assert_eq!(output.status.code(), Some(1), "{stdout}");
+    assert!(stdout.contains("a.test 0/2") && stdout.contains("line 9"), "{stdout}");
 }
 
 #[test]

@@ -110,6 +110,12 @@ impl Script {
         }
         Ok(Self { commands })
     }
+
+    /// Returns the number of evaluations in a script, even if it does not parse.
+    pub fn count_evals(text: &str) -> usize {
+        const COMMANDS: [&str; 5] = ["eval", "eval_fail", "eval_warn", "eval_info", "eval_ordered"];
+        text.lines().filter(|line| COMMANDS.contains(&split_word(line.trim()).0)).count()
+    }
 }
 
 /// The trimmed lines of a script. Comment lines are returned as empty.

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{ArgMatches, Command};
+use pharos_promql::Script;
 use pharos_query::script;
 use tokio::runtime::{Builder, Runtime};
 
@@ -41,6 +42,8 @@ fn run_scripts(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let mut failed = false;
     for file in files(matches) {
         let text = std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
+        // A script that cannot be loaded fails all of its evaluations, and counts as one if it has none.
+        let evals = Script::count_evals(&text).max(1);
         // Run on a runtime thread, because the stack size of the main thread cannot be set.
         let run = runtime.spawn(async move { script::run(&text, script::engine_options()).await });
         match runtime.block_on(run)? {
@@ -54,7 +57,7 @@ fn run_scripts(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
                 failed |= report.passed < report.total;
             }
             Err(error) => {
-                print_line(format_args!("{} 0/0", file.display()))?;
+                print_line(format_args!("{} 0/{evals}", file.display()))?;
                 print_line(format_args!("  {error}"))?;
                 failed = true;
             }

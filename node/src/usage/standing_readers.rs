@@ -93,11 +93,14 @@ fn selectors_of(engine: &Engine, rule: &Rule) -> Vec<Vec<Matcher>> {
 pub fn words(text: &str) -> BTreeSet<&str> {
     let mut words = BTreeSet::<&str>::new();
     for (at, part) in text.split('\\').enumerate() {
-        let mut of_part = part.split(|it: char| !it.is_ascii_alphanumeric() && it != '_' && it != ':').peekable();
-        if let Some(first) = of_part.peek().copied().filter(|_| at > 0) {
-            words.extend(first.get(if first.starts_with('u') { 5.. } else { 1.. }));
+        // A dot or a non-ASCII letter may be part of a name, or may only stand beside one.
+        for is_letter in [|it: char| it.is_ascii_alphanumeric(), |it: char| it.is_alphanumeric() || it == '.'] {
+            let mut of_part = part.split(|it: char| !is_letter(it) && it != '_' && it != ':').peekable();
+            if let Some(first) = of_part.peek().copied().filter(|_| at > 0) {
+                words.extend(first.get(if first.starts_with('u') { 5.. } else { 1.. }));
+            }
+            words.extend(of_part);
         }
-        words.extend(of_part);
     }
     words.remove("");
     words
@@ -132,6 +135,11 @@ mod tests {
         let found = words(r#"{"expr": "sum(\nfirst_total{job=\"$job\"})\u003esecond:rate5m"}"#);
         assert!(found.contains("first_total") && found.contains("second:rate5m"), "{found:?}");
         assert!(!found.contains("first"));
+    }
+
+    #[test]
+    fn a_name_with_dots_and_any_letters_is_found() {
+        assert!(words(r#"{{ query "sum(http.größe)" }}"#).contains("http.größe"));
     }
 
     #[test]

@@ -9,6 +9,10 @@ mod number;
 mod series;
 mod string;
 
+use std::sync::LazyLock;
+
+use regex::Regex;
+
 use crate::operators::BinaryOp;
 use crate::token::{Keyword, Token, TokenKind};
 
@@ -181,13 +185,13 @@ impl<'a> Lexer<'a> {
                 self.got_colon = true;
                 T::Colon
             }
-            c if is_alpha(c) && self.bracket_open => {
+            c if begins_name(c) && self.bracket_open => {
                 return match self.duration_word(c) {
                     Some(kind) => Ok(Some(kind)),
                     None => Err(format!("unexpected character: {}, expected ':'", quote_char(Some(c)))),
                 };
             }
-            c if is_alpha(c) || c == ':' => return self.word(),
+            c if begins_name(c) || c == ':' => return self.word(),
             '(' => {
                 self.paren_depth += 1;
                 T::LeftParen
@@ -239,8 +243,8 @@ impl<'a> Lexer<'a> {
                 self.take_while(is_space);
                 return Ok(None);
             }
-            c if is_alpha(c) => {
-                self.take_while(is_alphanumeric);
+            c if begins_name(c) => {
+                self.take_while(continues_name);
                 T::Identifier
             }
             ',' => T::Comma,
@@ -332,7 +336,7 @@ impl<'a> Lexer<'a> {
 
     /// Scans an identifier or keyword. The first character has already been consumed.
     fn word(&mut self) -> Scanned {
-        self.take_while(|c| is_alphanumeric(c) || c == ':');
+        self.take_while(|c| continues_name(c) || c == ':');
         let word = &self.input[self.start..self.pos];
         let plain = if word.contains(':') { TokenKind::MetricIdentifier } else { TokenKind::Identifier };
         let kind = match TokenKind::of_word(word) {
@@ -362,6 +366,17 @@ fn is_alpha(c: char) -> bool {
 
 fn is_alphanumeric(c: char) -> bool {
     is_alpha(c) || c.is_ascii_digit()
+}
+
+/// Returns whether an unquoted name can begin with `c`.
+fn begins_name(c: char) -> bool {
+    // `char::is_alphabetic` also accepts some marks and numerals, which Prometheus does not.
+    static LETTER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{L}").expect("a constant that compiles"));
+    is_alpha(c) || (!c.is_ascii() && LETTER.is_match(c.encode_utf8(&mut [0; 4])))
+}
+
+fn continues_name(c: char) -> bool {
+    begins_name(c) || c.is_ascii_digit() || c == '.'
 }
 
 /// Formats a character in single quotes like Go's `%q`. The end of the input is shown as U+FFFD.

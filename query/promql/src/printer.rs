@@ -1,9 +1,9 @@
 //! Prints expressions in the canonical form of Prometheus. The output parses to the same expression, except that
-//! matchers are sorted.
+//! matchers are sorted. Names with dots or non-ASCII letters are quoted, which Prometheus needed before 3.17.
 
 use std::fmt::{self, Display, Formatter, Write as _};
 
-use pharos_model::labels::{METRIC_NAME, is_legacy_label_name, quote};
+use pharos_model::labels::{METRIC_NAME, is_legacy_label_name, is_legacy_metric_name, quote};
 use pharos_model::{MatchOp, duration, number};
 
 use crate::ast::{
@@ -212,7 +212,7 @@ fn write_labels(f: &mut Formatter<'_>, labels: &[String]) -> fmt::Result {
 
 /// Writes the metric name and the matchers, sorted by their text.
 fn write_metric(f: &mut Formatter<'_>, selector: &VectorSelector) -> fmt::Result {
-    let name = selector.name.as_deref().unwrap_or_default();
+    let name = selector.name.as_deref().filter(|name| is_legacy_metric_name(name)).unwrap_or_default();
     f.write_str(name)?;
     let mut matchers: Vec<String> = selector
         .matchers

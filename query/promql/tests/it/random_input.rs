@@ -3,7 +3,7 @@
 use pharos_promql::{ParserOptions, Script, parse_expr, parse_metric_selector, parse_series_description};
 use proptest::prelude::*;
 
-use crate::valid::{parse, sort_matchers};
+use crate::valid::{normalize_selectors, parse};
 
 /// Valid and malformed tokens from which expressions, series descriptions and scripts are generated.
 const WORDS: &[&str] = &[
@@ -112,6 +112,7 @@ fn near_expression() -> impl Strategy<Value = String> {
         "1",
         "-1",
         "5m",
+        "föö.bar{a.b=\"c\"}",
         "foo offset 5m",
         "foo @ start()",
         "rate(foo[5m])",
@@ -150,7 +151,7 @@ fn check(text: &str) {
     for options in [ParserOptions::ALL, ParserOptions::NONE, ParserOptions::default()] {
         match parse_expr(text, &options) {
             Ok(mut expr) => {
-                sort_matchers(&mut expr);
+                normalize_selectors(&mut expr);
                 assert_eq!(parse(&expr.to_string()), expr, "{text:?} printed as {expr}");
                 assert_eq!(parse(&expr.pretty()), expr, "{text:?} laid out");
                 expr.to_json();

@@ -2,22 +2,25 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
+use pharos_model::labels::is_legacy_metric_name;
 use pharos_promql::duration::{DurationExprKind, DurationValue};
 use pharos_promql::{Expr, ExprKind, ParserOptions, parse_expr};
 
 use crate::scripts::upstream_evals;
 
-/// Parses an expression and sorts its matchers by their text, as printing does.
+/// Parses an expression and normalizes its selectors.
 pub(crate) fn parse(text: &str) -> Expr {
     let mut expr = parse_expr(text, &ParserOptions::ALL).unwrap_or_else(|errors| panic!("{text:?}: {errors}"));
-    sort_matchers(&mut expr);
+    normalize_selectors(&mut expr);
     expr
 }
 
-pub(crate) fn sort_matchers(expr: &mut Expr) {
+/// Sorts the matchers by their text and keeps only a legacy name before the braces, as printing does.
+pub(crate) fn normalize_selectors(expr: &mut Expr) {
     expr.walk_mut(&mut |node| {
         if let Some(selector) = node.selector_mut() {
             selector.matchers.sort_by_key(ToString::to_string);
+            selector.name.take_if(|name| !is_legacy_metric_name(name));
         }
     });
 }
@@ -41,7 +44,7 @@ fn check_same(texts: &[&str]) {
 #[test]
 fn every_upstream_expression_prints_to_an_equal_one() {
     for mut eval in upstream_evals() {
-        sort_matchers(&mut eval.expr);
+        normalize_selectors(&mut eval.expr);
         let printed = eval.expr.to_string();
         assert_eq!(parse(&printed), eval.expr, "{} printed as {printed}", eval.text);
         let pretty = eval.expr.pretty();
@@ -394,4 +397,18 @@ fn a_duration_keeps_its_milliseconds() {
     for ms in 1..1000 {
         check_same(&[&format!("x[(1s{ms}ms)]"), &format!("x offset (1m{ms}ms * 2)"), &format!("-2s{ms}ms")]);
     }
+}
+
+#[test]
+fn names_with_dots_and_any_letters_need_no_quotes_but_print_with_them() {
+    check(&[
+        ("http.server.requests{service.name='api'}", r#"{"service.name"="api",__name__="http.server.requests"}"#),
+        ("größe:max{地域!='a'}[5m] offset 1m", r#"{"地域"!="a",__name__="größe:max"}[5m] offset 1m"#),
+        ("sum by (k8s.pod, é) (a..b.)", r#"sum by ("k8s.pod", "é") ({__name__="a..b."})"#),
+        ("a * on (b.c) group_left (d.e) f", r#"a * on ("b.c") group_left ("d.e") f"#),
+        ("sum.total > bool .5", r#"{__name__="sum.total"} > bool 0.5"#),
+        ("NaN.x or on.y", r#"{__name__="NaN.x"} or {__name__="on.y"}"#),
+    ]);
+    let matchers = pharos_promql::parse_metric_selector("a.b{c.d='e'}", &ParserOptions::NONE).unwrap();
+    assert_eq!(matchers.iter().map(ToString::to_string).collect::<Vec<_>>(), [r#""c.d"="e""#, r#"__name__="a.b""#]);
 }

@@ -4,14 +4,14 @@ use super::*;
 
 /// Returns the tree, with each leaf in its place between `«` and `»`.
 fn shown(text: &str, sums: Sums) -> Result<String, QueryError> {
-    let Split { mut tree, leaves } = split(parse_expr(text, &ParserOptions::ALL).unwrap(), "region", sums)?;
-    tree.walk_mut(&mut |node| {
-        if let Some(selector) = node.selector_mut() {
-            selector.name = Some(format!("«{}»", leaves[leaf_index(&selector.matchers)].expr));
-            selector.matchers.remove(0);
-        }
-    });
-    Ok(tree.to_string())
+    let Split { tree, leaves } = split(parse_expr(text, &ParserOptions::ALL).unwrap(), "region", sums)?;
+    let mut shown = tree.to_string();
+    for (at, leaf) in leaves.iter().enumerate() {
+        let selector = format!("{{{}", not_equal(METRIC_NAME, &at.to_string()));
+        shown = shown.replace(&format!("{selector}}}"), &format!("«{}»", leaf.expr));
+        shown = shown.replace(&format!("{selector},"), &format!("«{}»{{", leaf.expr));
+    }
+    Ok(shown)
 }
 
 fn check(cases: &[(&str, &str)]) {

@@ -16,7 +16,7 @@ use super::success;
 type Area = BTreeMap<&'static str, bool>;
 
 const KEYWORDS: &str = "anchored at_modifier bool by duration_expr group_left group_right ignoring negative_offset offset on \
-    per_query_lookback_delta per_step_stats smoothed subqueries without";
+    per_query_lookback_delta per_step_stats smoothed subqueries unquoted_utf8_names without";
 const OPERATORS: &str = "!= !~ % * + - / < </ <= == =~ > >/ >= @ ^ and atan2 avg bottomk count count_values group max min or quantile \
     stddev stdvar sum topk unless";
 const EXPERIMENTAL_OPERATORS: &str = "limitk limit_ratio";
@@ -71,7 +71,6 @@ fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, A
                 .chain([
                     ("delayed_name_removal", flags.feature("promql-delayed-name-removal")),
                     ("type_and_unit_labels", type_and_unit_labels),
-                    ("unquoted_utf8_names", false),
                 ])
                 .collect(),
         ),

@@ -30,7 +30,8 @@ impl<'a> Dashboards<'a> {
         let plain = with_short_variables(&without_escapes(text));
         let nameless = nameless::selectors(&plain);
         let any = (nameless.contains("") || has_variable_operand(&plain)).then_some(ANY);
-        let patterns: BTreeSet<&str> = names_with_variables(&plain)
+        let patterns: BTreeSet<&str> = names_with_variables(&plain, |it| it.is_ascii_alphanumeric())
+            .chain(names_with_variables(&plain, |it| it.is_alphanumeric() || it == '.'))
             .chain(quoted_names_with_variables(&plain))
             .chain(name_matchers(&plain))
             .chain(any)
@@ -73,11 +74,13 @@ fn with_short_variables(mut text: &str) -> String {
     out
 }
 
-fn names_with_variables(text: &str) -> impl Iterator<Item = &str> {
-    let is_separator = |it: char| !it.is_ascii_alphanumeric() && !"_:$".contains(it);
+/// The caller decides whether dots and non-ASCII letters are part of a name, because they may also stand beside one.
+fn names_with_variables(text: &str, is_letter: fn(char) -> bool) -> impl Iterator<Item = &str> {
+    let is_separator = move |it: char| !is_letter(it) && !"_:$".contains(it);
     text.split_inclusive(is_separator).filter_map(move |with_next| {
         let word = with_next.trim_end_matches(is_separator);
-        let is_name = with_next.ends_with(['{', '[']) || word.bytes().filter(|it| *it != b'$').count() >= LITERALS_MIN;
+        let is_name =
+            with_next.ends_with(['{', '[']) || word.chars().filter(|it| !"$.".contains(*it)).count() >= LITERALS_MIN;
         (is_name && word.contains('$')).then_some(word)
     })
 }
@@ -125,6 +128,7 @@ mod tests {
             (r#"{"__name__"=~"node_.*"}"#, "node_load1"),
             ("'{__name__=~''node_.*''}'", "node_load1"),
             (r#"{"http.${kind}.count", job="a"}"#, "http.server.count"),
+            ("rate(http.${kind}.count[5m])", "http.server.count"),
         ] {
             let text = panel(expression);
             let dashboards = Dashboards::from_text(&text);

@@ -42,7 +42,8 @@ fn matchers(mut rest: &str) -> Option<Vec<String>> {
             return (is_selector && !after.trim_start().starts_with('|')).then_some(known);
         }
 
-        let (name, after) = quoted(rest).unwrap_or_else(|| rest.split_at(rest.find(|it| !is_word(it)).unwrap_or(0)));
+        let ends_name = |it: char| !is_word(it) && !it.is_alphabetic() && it != '.';
+        let (name, after) = quoted(rest).unwrap_or_else(|| rest.split_at(rest.find(ends_name).unwrap_or(0)));
         let after = after.trim_start();
         if let Some((op, value, after)) = comparison(after) {
             if name == METRIC_NAME && matches!(op, MatchOp::Equal | MatchOp::Regex) {
@@ -86,6 +87,7 @@ mod tests {
         for (text, expected) in [
             (r#"{"expr": "count({job = 'a', pod=~"$", $})"}"#, Some(r#"job="a""#)),
             (r#"up or {__name__!="up"}"#, Some(r#"__name__!="up""#)),
+            (r#"count({service.name="a"})"#, Some(r#""service.name"="a""#)),
             (r#"expr: {job="$"}"#, Some("")),
             ("'{job=''a''}'", Some("")),
             (r#"up {job="a"} + {"my.name", job="a"} + {job="a", __name__=~"x.*"}"#, None),

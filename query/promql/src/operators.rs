@@ -26,6 +26,9 @@ pub enum BinaryOp {
     Mod,
     Pow,
     Atan2,
+    BitAnd,
+    BitOr,
+    BitXor,
     Eq,
     NotEq,
     Less,
@@ -51,6 +54,9 @@ impl BinaryOp {
             Self::Mod => "%",
             Self::Pow => "^",
             Self::Atan2 => "atan2",
+            Self::BitAnd => "bitand",
+            Self::BitOr => "bitor",
+            Self::BitXor => "bitxor",
             Self::Eq => "==",
             Self::NotEq => "!=",
             Self::Less => "<",
@@ -67,6 +73,10 @@ impl BinaryOp {
 
     pub fn is_comparison(self) -> bool {
         matches!(self, Self::Eq | Self::NotEq | Self::Less | Self::LessEq | Self::Greater | Self::GreaterEq)
+    }
+
+    pub fn is_bitwise(self) -> bool {
+        matches!(self, Self::BitAnd | Self::BitOr | Self::BitXor)
     }
 
     /// Returns whether this is `and`, `or` or `unless`.

@@ -115,6 +115,9 @@ impl TokenKind {
             "or" => Self::Operator(B::Or),
             "unless" => Self::Operator(B::Unless),
             "atan2" => Self::Operator(B::Atan2),
+            "bitand" => Self::Operator(B::BitAnd),
+            "bitor" => Self::Operator(B::BitOr),
+            "bitxor" => Self::Operator(B::BitXor),
             "sum" => Self::Aggregate(A::Sum),
             "avg" => Self::Aggregate(A::Avg),
             "count" => Self::Aggregate(A::Count),
@@ -165,7 +168,7 @@ impl TokenKind {
         use Keyword as K;
         match self {
             Self::Identifier | Self::MetricIdentifier | Self::Aggregate(_) | Self::Preprocessor(_) => true,
-            Self::Operator(op) => op.is_set(),
+            Self::Operator(op) => op.is_set() || op.is_bitwise(),
             Self::Keyword(keyword) => matches!(
                 keyword,
                 K::Anchored | K::By | K::Fill | K::FillLeft | K::FillRight | K::Offset | K::Smoothed | K::Without
@@ -179,7 +182,7 @@ impl TokenKind {
         match self {
             Self::Identifier | Self::MetricIdentifier | Self::Aggregate(_) | Self::Preprocessor(_) => true,
             Self::Keyword(keyword) => keyword != Keyword::Without,
-            Self::Operator(op) => op.is_set() || op == BinaryOp::Atan2,
+            Self::Operator(op) => op.is_set() || op.is_bitwise() || op == BinaryOp::Atan2,
             _ => false,
         }
     }

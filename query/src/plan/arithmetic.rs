@@ -16,8 +16,17 @@ pub fn scalar_op(op: BinaryOp, left: f64, right: f64) -> f64 {
         BinaryOp::Mod => left % right,
         BinaryOp::Pow => left.powf(right),
         BinaryOp::Atan2 => left.atan2(right),
+        BinaryOp::BitAnd => bitwise(left, right, |left, right| left & right),
+        BinaryOp::BitOr => bitwise(left, right, |left, right| left | right),
+        BinaryOp::BitXor => bitwise(left, right, |left, right| left ^ right),
         _ => f64::from(compare(op, left, right)),
     }
+}
+
+/// Returns NaN unless both operands are integers from 0 to 2^53 - 1. A larger one may have lost its lowest bits.
+fn bitwise(left: f64, right: f64, op: fn(u64, u64) -> u64) -> f64 {
+    let is_exact = |value: f64| (0.0..(1u64 << 53) as f64).contains(&value) && value.fract() == 0.0;
+    if is_exact(left) && is_exact(right) { op(left as u64, right as u64) as f64 } else { f64::NAN }
 }
 
 /// Returns whether a comparison holds. With a NaN operand, only `!=` holds.
@@ -39,7 +48,7 @@ pub fn compare(op: BinaryOp, left: f64, right: f64) -> bool {
 /// Returns whether the result is a different quantity than the operands, so that their metric name no longer applies.
 pub fn changes_meaning(op: BinaryOp) -> bool {
     use BinaryOp::{Add, Atan2, Div, Mod, Mul, Pow, Sub};
-    matches!(op, Add | Sub | Mul | Div | Mod | Pow | Atan2)
+    matches!(op, Add | Sub | Mul | Div | Mod | Pow | Atan2) || op.is_bitwise()
 }
 
 /// Returns whether the operator applies only to native histograms, so that two floats have no result.

@@ -127,6 +127,9 @@ wire_enum!(BinaryOp {
     15 = Unless,
     16 = TrimUpper,
     17 = TrimLower,
+    18 = BitAnd,
+    19 = BitOr,
+    20 = BitXor,
 });
 
 impl WireFormat for FloatBits {

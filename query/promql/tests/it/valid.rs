@@ -330,6 +330,7 @@ fn precedence_and_associativity_are_those_of_prometheus() {
         ("a + b </ c", "((a + b) </ c)"),
         ("a or b and c unless d", "(a or ((b and c) unless d))"),
         ("a % b atan2 c / d", "(((a % b) atan2 c) / d)"),
+        ("a + b bitor c * d bitand e ^ f bitxor g", "(a + ((((b bitor c) * d) bitand (e ^ f)) bitxor g))"),
         ("a * b ^ c + d", "((a * (b ^ c)) + d)"),
     ] {
         assert_eq!(grouping(&parse(text)), grouped, "{text}");
@@ -411,4 +412,9 @@ fn names_with_dots_and_any_letters_need_no_quotes_but_print_with_them() {
     ]);
     let matchers = pharos_promql::parse_metric_selector("a.b{c.d='e'}", &ParserOptions::NONE).unwrap();
     assert_eq!(matchers.iter().map(ToString::to_string).collect::<Vec<_>>(), [r#""c.d"="e""#, r#"__name__="a.b""#]);
+}
+
+#[test]
+fn the_bitwise_operators_are_still_names() {
+    check_same(&["bitand bitand bitand", "bitor{bitxor=\"a\"}", "sum by (bitand) (rate(bitxor[5m]))"]);
 }

@@ -17,8 +17,8 @@ type Area = BTreeMap<&'static str, bool>;
 
 const KEYWORDS: &str = "anchored at_modifier bool by duration_expr group_left group_right ignoring negative_offset offset on \
     per_query_lookback_delta per_step_stats smoothed subqueries unquoted_utf8_names without";
-const OPERATORS: &str = "!= !~ % * + - / < </ <= == =~ > >/ >= @ ^ and atan2 avg bottomk count count_values group max min or quantile \
-    stddev stdvar sum topk unless";
+const OPERATORS: &str = "!= !~ % * + - / < </ <= == =~ > >/ >= @ ^ and atan2 avg bitand bitor bitxor bottomk count \
+    count_values group max min or quantile stddev stdvar sum topk unless";
 const EXPERIMENTAL_OPERATORS: &str = "limitk limit_ratio";
 const API: &str = "exclude_alerts label_values_match query_stats query_warnings time_range_labels time_range_series";
 

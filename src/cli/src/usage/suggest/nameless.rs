@@ -8,7 +8,8 @@ use pharos_model::labels::METRIC_NAME;
 use pharos_model::{MatchOp, Matcher};
 
 /// The words that can stand before a selector without being its name.
-const KEYWORDS: [&str; 7] = ["and", "or", "unless", "atan2", "bool", "group_left", "group_right"];
+const KEYWORDS: [&str; 10] =
+    ["and", "or", "unless", "atan2", "bitand", "bitor", "bitxor", "bool", "group_left", "group_right"];
 pub(super) const QUOTES: [char; 3] = ['"', '\'', '`'];
 const OPERATORS: [(&str, MatchOp); 4] =
     [("=~", MatchOp::Regex), ("!~", MatchOp::NotRegex), ("!=", MatchOp::NotEqual), ("=", MatchOp::Equal)];

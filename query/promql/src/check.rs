@@ -131,7 +131,12 @@ impl Checker<'_> {
             ExprKind::Vector(selector) if selector.name.is_some() => {
                 self.error(arg.span, "expected label selectors only, got vector selector instead");
             }
-            ExprKind::Vector(selector) => selector.bypass_empty_matcher_check = true,
+            ExprKind::Vector(selector) => {
+                selector.bypass_empty_matcher_check = true;
+                if selector.matchers.is_empty() {
+                    self.error(arg.span, "data label selector must contain at least one label matcher");
+                }
+            }
             _ => self.error(arg.span, "expected label selectors only"),
         }
     }

@@ -352,6 +352,7 @@ fn calls_are_checked_for_name_number_and_types() {
             "info(http_request_counter_total{namespace=\"zzz\"}, {foo=\"bar\"} == 1)",
             "1:51: parse error: expected label selectors only",
         ),
+        ("info(foo, {})", "1:11: parse error: data label selector must contain at least one label matcher"),
         ("info(foo, 1)", "1:1: parse error: expected type instant vector in call to function \"info\", got scalar"),
     ]);
 }

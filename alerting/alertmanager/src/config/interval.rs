@@ -16,7 +16,7 @@ pub struct TimeInterval {
     /// Minutes of the day, excluding the end: 22:00 to 24:00 is `1320..1440`. A period that crosses midnight needs two
     /// ranges.
     pub times: Option<Vec<Range<u16>>>,
-    /// Days of the week, where Sunday is 0.
+    /// Days of the week, where Sunday is 0. A range that starts after its end wraps around the end of the week.
     pub weekdays: Option<Vec<RangeInclusive<u8>>>,
     /// Days of the month, counted from 1. Negative days count backwards, and -1 is the last day.
     pub days_of_month: Option<Vec<RangeInclusive<i8>>>,
@@ -170,8 +170,8 @@ impl Kind for Weekday {
         position.map(|day| day as i32).ok_or_else(|| format!("{text} is not a valid weekday"))
     }
 
-    fn check(first: i32, last: i32, _: &str) -> Result<(), String> {
-        if first > last { Err("start day cannot be before end day".to_owned()) } else { Ok(()) }
+    fn check(_: i32, _: i32, _: &str) -> Result<(), String> {
+        Ok(())
     }
 }
 

@@ -184,13 +184,16 @@ fn time_intervals_become_ranges_of_numbers() {
         location: Some(chrono_tz::Europe::Berlin),
     };
     assert_eq!(interval(all), Ok(expected));
+    assert_eq!(
+        interval("weekdays: ['saturday:sunday']").unwrap().weekdays,
+        Some(vec![std::ops::RangeInclusive::new(6, 0)])
+    );
     assert_eq!(interval("months: []"), Ok(TimeInterval { months: Some(Vec::new()), ..TimeInterval::default() }));
     for (fields, message) in [
         ("times: [{start_time: '22:00', end_time: '06:00'}]", "start time cannot be equal or greater than end time"),
         ("times: [{start_time: '9:00', end_time: '10:00'}]", "couldn't parse timestamp 9:00, invalid format"),
         ("times: [{start_time: '24:01', end_time: '24:02'}]", "couldn't parse timestamp 24:01, invalid format"),
         ("times: [{start_time: '22:00'}]", "both start and end times must be provided"),
-        ("weekdays: ['saturday:sunday']", "start day cannot be before end day"),
         ("weekdays: [mon]", "mon is not a valid weekday"),
         ("days_of_month: ['0']", "0 is not a valid day of the month: out of range"),
         ("days_of_month: ['-1:5']", "end day must be negative if start day is negative"),

@@ -48,8 +48,12 @@ impl TimeInterval {
             let counted = |day: i8| if day < 0 { days + day + 1 } else { day };
             (counted(*range.start())..=counted(*range.end())).contains(&day)
         };
+        let is_in_week = |range: &RangeInclusive<u8>| {
+            let days_from_start = |day: u8| (day + 7 - range.start()) % 7;
+            days_from_start(weekday) <= days_from_start(*range.end())
+        };
         any(&self.times, |range| range.contains(&minute))
-            && any(&self.weekdays, |range| range.contains(&weekday))
+            && any(&self.weekdays, is_in_week)
             && any(&self.days_of_month, is_in_month)
             && any(&self.months, |range| range.contains(&(local.month() as u8)))
             && any(&self.years, |range| range.contains(&local.year()))
@@ -112,6 +116,14 @@ mod tests {
             "2025-12-24T09:00:00Z",
         ];
         check(&hours, &inside, &outside);
+    }
+
+    #[test]
+    fn weekdays_may_wrap_around_the_end_of_the_week() {
+        let friday_to_monday =
+            TimeInterval { weekdays: Some(vec![RangeInclusive::new(5, 1)]), ..TimeInterval::default() };
+        let inside = ["2026-12-25T00:00:00Z", "2026-12-26T12:00:00Z", "2026-12-27T12:00:00Z", "2026-12-28T23:59:59Z"];
+        check(&friday_to_monday, &inside, &["2026-12-24T23:59:59Z", "2026-12-29T00:00:00Z"]);
     }
 
     #[test]

@@ -29,7 +29,7 @@
 #   PHAROS_PROMETHEUS     The source tree of Prometheus 3.14, for its configuration files, rule files and rule tests.
 #   PHAROS_ALERTMANAGER   The source tree of Alertmanager 0.34, for its configuration files.
 #   PHAROS_KUBE_PROMETHEUS   The manifests of kube-prometheus, for its rules and dashboards.
-#   PHAROS_PROMQLTEST     The PromQL test scripts of Prometheus 3.14.
+#   PHAROS_PROMQLTEST     The PromQL test scripts of Prometheus 3.17.
 #   PHAROS_SCRAPES        Recorded scrapes of real exporters.
 #
 # Longer checks

@@ -17,25 +17,7 @@ fn run_file(path: &Path, options: EngineOptions) -> Report {
 
 fn run_file_on(runner: &Runner, path: &Path) -> Report {
     let text = std::fs::read_to_string(path).unwrap();
-    let mut report = wait_for(run_on(runner, &text)).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let failed = report.failures.len();
-    report.failures.retain(|failure| !is_outdated(path, failure.line));
-    report.passed += failed - report.failures.len();
-    report
-}
-
-/// The evaluations in the scripts of Prometheus 3.14 whose results differ in 3.16, by file and line.
-/// Our own `matching.test`, `start_timestamps.test` and `names.test` check the newer results.
-const OUTDATED: &[(&str, usize)] = &[
-    ("fill-modifier.test", 185),
-    ("fill-modifier.test", 191),
-    ("start_timestamps.test", 144),
-    ("type_and_unit.test", 265),
-];
-
-fn is_outdated(path: &Path, line: usize) -> bool {
-    let is_older = std::env::var_os(UPSTREAM).is_some_and(|folder| path.starts_with(folder));
-    is_older && OUTDATED.iter().any(|(file, at)| path.ends_with(file) && *at == line)
+    wait_for(run_on(runner, &text)).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 fn wait_for<T>(future: impl Future<Output = T>) -> T {
@@ -43,7 +25,7 @@ fn wait_for<T>(future: impl Future<Output = T>) -> T {
     runtime.unwrap().block_on(future)
 }
 
-/// Environment variable that names the directory with the scripts of Prometheus 3.14.
+/// Environment variable that names the directory with the scripts of Prometheus 3.17.
 const UPSTREAM: &str = "PHAROS_PROMQLTEST";
 
 fn upstream_folder() -> Option<PathBuf> {

@@ -75,10 +75,7 @@ fn upstream_scripts_pass_with_names_removed_at_once_where_that_makes_no_differen
     for path in scripts(&folder) {
         let file = path.file_name().unwrap().to_str().unwrap();
         let (of_script, evals) = problems(file, &std::fs::read_to_string(&path).unwrap(), &mut adjusted);
-        let is_outdated = |problem: &String| {
-            OUTDATED.iter().any(|(of, line)| *of == file && problem.starts_with(&format!("{file}:{line} ")))
-        };
-        found.extend(of_script.into_iter().filter(|problem| !is_outdated(problem)));
+        found.extend(of_script);
         total += evals;
     }
     println!("{total} evaluations, {listed} with an answer of their own");

@@ -49,7 +49,7 @@ const ALWAYS_ON: &[&str] = &[
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("memory-snapshot-on-shutdown", "the head is always on disk"),
     ("metadata-wal-records", OWN_STORAGE),
-    ("promql-unquoted-utf8-names", "names with characters outside [a-zA-Z0-9_:] must be quoted"),
+    ("promql-unquoted-utf8-names", "unquoted names are always accepted, and are printed with quotes"),
     ("xor2-encoding", OWN_STORAGE),
     ("histograms-st-encoding", OWN_STORAGE),
     ("delayed-compaction", OWN_STORAGE),

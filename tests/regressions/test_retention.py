@@ -274,9 +274,10 @@ def test_a_single_node_announces_a_deletion_and_its_own_machine_confirms_it_with
     eventually("the change is announced", lambda: "from 1y to 15d. That would delete" in problems(node), 15)
     assert node.data("/api/v1/status/runtimeinfo")["storageRetention"] == "1y"
 
-    for headers in [{"X-Forwarded-For": "192.0.2.1"}, {"Host": "pharos.example"}]:
-        status, body = node.ask("POST", "/api/v1/admin/retention/confirm", b"", headers)
-        assert status == 503 and b"--web.enable-admin-api" in body, body
+    confirm = "/api/v1/admin/retention/confirm"
+    status, body = node.ask("POST", confirm, b"", {"X-Forwarded-For": "192.0.2.1"})
+    assert status == 503 and b"--web.enable-admin-api" in body, body
+    assert node.ask("POST", confirm, b"", {"Host": "pharos.example"})[0] == 403
     verdict(pharos, node, "confirm")
     eventually("the old samples are deleted", lambda: total(node, "old", OLD) == 0, 30)
 

@@ -157,6 +157,15 @@ def test_two_running_clusters_with_one_id_notice_each_other_and_delete_nothing(g
     assert all(path.exists() for path in before)
 
 
+def catch_up_flag(group):
+    return f"--object-store.restore-from={owner_of(store_of(group))}"
+
+
+def start_twin(group, pharos, *flags):
+    command = [pharos, "server", "--config.file={folder}/config", "--web.listen-address=127.0.0.1:{port}", *flags]
+    return group.start([*command, catch_up_flag(group), f"--storage.tsdb.path={group.folder}/disk"]).ready()
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("notices_late", [False, True])
 def test_a_catch_up_after_a_twin_keeps_what_the_original_has_sealed(group, pharos, notices_late):
@@ -181,9 +190,7 @@ def test_a_catch_up_after_a_twin_keeps_what_the_original_has_sealed(group, pharo
     if notices_late:
         original.process.send_signal(signal.SIGSTOP)
     counters = {path: path.read_bytes() for path in store_of(group).glob("state/nodes/*.json")}
-    catch_up = f"--object-store.restore-from={owner_of(store_of(group))}"
-    command = [pharos, "server", "--config.file={folder}/config", "--web.listen-address=127.0.0.1:{port}", *flags, catch_up]
-    twin = group.start([*command, f"--storage.tsdb.path={group.folder}/disk"]).ready()
+    twin = start_twin(group, pharos, *flags)
     write(twin, series("later", minutes(200, 201)))
     if notices_late:
         # This prolongs the seconds in which the original has not read the twin's counter yet.
@@ -198,5 +205,41 @@ def test_a_catch_up_after_a_twin_keeps_what_the_original_has_sealed(group, pharo
 
     twin.kill()
     original.kill()
-    wait_for_match(start_with(original, catch_up).ready())
+    wait_for_match(start_with(original, catch_up_flag(group)).ready())
     assert stored(original) == 16 * 180
+
+
+@pytest.mark.long
+def test_a_twin_that_seals_the_same_block_leaves_the_file_of_the_original_intact(group, pharos):
+    """In the release, both led with the same node ID and term, and so wrote the same object."""
+    flags = (ONE_PARTITION, QUICK_SEALS, store_flag(group))
+    original = group.pharos(pharos, *flags).ready()
+    original.kill()
+    shutil.copytree(original.folder / "data", group.folder / "disk")
+
+    def pause(server):
+        """Returns the counters that the server expects, so that it can resume without noticing the other."""
+        server.process.send_signal(signal.SIGSTOP)
+        return contents(store_of(group) / "state/nodes")
+
+    def resume(server, counters):
+        for path, content in counters.items():
+            path.write_bytes(content)
+        server.process.send_signal(signal.SIGCONT)
+
+    wait_for_match(start_with(original).ready())
+    of_original = pause(original)
+    twin = start_twin(group, pharos, *flags)
+    wait_for_match(twin)
+    of_twin = pause(twin)
+
+    resume(original, of_original)
+    write(original, series("m", minutes(0, 1)), series("later", minutes(67, 68)))
+    eventually("the block is sealed", lambda: metric(original, "pharos_storage_samples_sealed_total") == 1, 30)
+    original.kill()
+    sealed = contents(store_of(group) / "v1/anonymous/00000/data")
+
+    resume(twin, of_twin)
+    write(twin, series("other", minutes(0, 1)), series("later", minutes(67, 68)))
+    wait_for_problem(twin, "another cluster has written")
+    assert {path: path.read_bytes() for path in sealed} == sealed

@@ -163,7 +163,7 @@ async fn every_kind_of_metric_becomes_series() {
         format!(r#"{{__name__="rpc_seconds_count", {target}}} 3 @0"#),
         format!(r#"{{__name__="rpc_seconds_sum", {target}}} 4.5 @0"#),
         // The bucket bounds are powers of the square root of 2, and the upper bound is inclusive.
-        format!(r#"{{__name__="size_bytes", {target}}} 0 Unknown {{count:7, sum:12, [-4,-2.82842712474619):1, [-1e-128,1e-128]:1, (0.7071067811865475,1]:2, (1.414213562373095,2]:3}} @0"#),
+        format!(r#"{{__name__="size_bytes", {target}}} 0 Unknown {{count:7, sum:12, [-4,-2.82842712474619):1, [-0.5,0.5]:1, (0.7071067811865475,1]:2, (1.414213562373095,2]:3}} @0"#),
         format!(r#"{{__name__="target_info", cpus="8", host_name="h1", {target}, tags="[1,-2]"}} 1 @0"#),
     ];
     let mut expected = Vec::from(expected);

@@ -26,6 +26,7 @@ mod controller_loop;
 mod handover;
 mod link_monitor;
 mod log_hashes;
+mod member_prober;
 mod messages;
 mod options;
 mod peer_service;
@@ -69,6 +70,7 @@ use certificate_check::CertificateCheck;
 use clocks::ClockPoller;
 use handover::Handover;
 use link_monitor::LinkMonitor;
+use member_prober::MemberProber;
 use report_collector::ReportCollector;
 use stop_leases::StopLeases;
 
@@ -221,9 +223,13 @@ impl Member {
         self.spawn(supervisor.run("links", Need::Vital, move || links.clone().run()));
         let refresher = Arc::new(announce::AddressRefresher {
             node: Arc::clone(node),
-            network: Arc::clone(network),
-            book: Arc::clone(&self.book),
-            flags: options.flags.clone(),
+            prober: MemberProber {
+                own: node.node_id(),
+                cluster: node.cluster().id.clone(),
+                network: Arc::clone(network),
+                book: Arc::clone(&self.book),
+                flags: options.flags.clone(),
+            },
             silence_max: options.node.cluster.times.election_max * 2,
         });
         self.spawn(

@@ -1,7 +1,7 @@
 //! The Raft node, which opens this node's groups in order, checkpoints them and stops them.
 //!
 //! ```text
-//! NodeDir::lock -> RaftNode::open: WAL -> metadata group -> cluster and partition count -> partition groups
+//! NodeDir::lock -> RaftNode::open: WAL -> metadata group -> cluster and protocol version -> partition groups
 //! ```
 //!
 //! A standalone node has all partitions and leads them once it is open. A cluster member opens the replicas that it had
@@ -15,6 +15,7 @@ mod checkpointer;
 mod dir;
 mod disk_monitor;
 mod diverged;
+mod migration;
 mod open;
 mod replicas;
 mod restart;
@@ -61,6 +62,7 @@ use crate::service::GroupService;
 use crate::state_machine::CheckpointError;
 
 pub use dir::{ClusterIdentity, DirError, NodeDir};
+pub use migration::FindMembers;
 pub use restart::{PartitionRestart, PlanError, RestartError, RestartSource};
 pub use survivor::{ReplicaCondition, Survivor, SurvivorError};
 
@@ -106,6 +108,8 @@ pub struct ClusterOptions {
     pub topology: TopologyView,
     /// The supported protocol versions. Tests override them to simulate old nodes.
     pub spoken: Versions,
+    /// Called while an outdated directory waits for its cluster to be upgraded.
+    pub find_members: FindMembers,
     /// Whether the node reports that it is starting until the application calls [`RaftNode::set_starting`].
     pub is_starting: bool,
 }
@@ -139,6 +143,7 @@ impl ClusterOptions {
             addresses: NodeAddresses::default(),
             topology: TopologyView::default(),
             spoken: Versions::default(),
+            find_members: Arc::new(|| Box::pin(async { Err("this node lacks the flags of its cluster".to_owned()) })),
             is_starting: false,
         }
     }
@@ -205,6 +210,11 @@ pub enum NodeError {
         "no metadata from the cluster within {waited:?}: check that more than half of its nodes run and reach this one. If their disks are lost, see `pharos cluster recover`"
     )]
     JoinTimeout { waited: Duration },
+    #[error(
+        "{reason}. The data is of an earlier release, and has not been upgraded. A rolling upgrade works only from the previous release: \
+         stop all nodes and start them with this one, or upgrade one release at a time"
+    )]
+    Outdated { reason: String },
     #[error(transparent)]
     Group(#[from] GroupError),
     #[error("a startup task failed: {reason}")]

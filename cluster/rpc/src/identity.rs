@@ -67,10 +67,7 @@ impl Identity {
 pub(super) enum AuthError {
     #[error("the request does not identify the sending node: this port is for nodes of a Pharos cluster only")]
     NoCaller,
-    #[error(
-        "node {caller} speaks protocol versions {theirs}, node {here} speaks {ours}: upgrade the older one, one release at a \
-         time"
-    )]
+    #[error("node {caller} speaks protocol versions {theirs}, node {here} speaks {ours}: upgrade the older one")]
     Protocol { caller: NodeId, theirs: Versions, here: NodeId, ours: Versions },
     #[error(
         "node {here} is in cluster `{ours}`, the caller in cluster `{theirs}`: check their cluster names, and the \
@@ -233,14 +230,14 @@ mod tests {
     #[test]
     fn a_caller_without_the_active_protocol_is_rejected_with_upgrade_advice() {
         let members: Members = Arc::new(|_| PeerMembership::Unknown);
-        let raised = Identity { spoken: Arc::new(|| Versions::default().since(2)), ..here() };
-        let old = Caller { protocol_min: 1, protocol_max: 1, ..caller() };
+        let raised = Identity { spoken: Arc::new(|| Versions::default().since(PROTOCOL)), ..here() };
+        let old = Caller { protocol_min: 1, protocol_max: PROTOCOL - 1, ..caller() };
         assert_eq!(authenticate(&here(), Some(old.clone()), &members, None), Ok(NodeId(2)), "while it is not in force");
         let rejected = authenticate(&raised, Some(old), &members, None).expect_err("refused").to_string();
-        assert!(rejected.contains("versions 1 to 1") && rejected.contains("upgrade the older one"), "{rejected}");
+        assert!(rejected.contains("versions 1 to ") && rejected.contains("upgrade the older one"), "{rejected}");
         assert_eq!(
             raised.caller(NodeId(2)).map(|caller| caller.protocol_min),
-            Some(2),
+            Some(PROTOCOL),
             "so that old nodes refuse it too"
         );
     }

@@ -31,6 +31,13 @@ impl Network {
         let request = me.to_wire(spoken);
         let call = async move |mut join_handler: DoorClient<Channel>| join_handler.probe(request).await;
         let response = self.call_once(address, self.shared.options.connect_timeout, call).await?.into_inner();
+
+        // A new node could not work in such a cluster. This is not final, because a starting member offers all versions.
+        if me.cluster.is_none() && response.cluster.is_some() && response.protocol_min < spoken.oldest {
+            let reason = format!("its cluster does not use protocol version {} yet: finish its upgrade", spoken.oldest);
+            return Err(ProbeError::Unreachable { address: address.to_owned(), reason });
+        }
+
         Introduction::from_wire(response, spoken).map_err(|theirs| ProbeError::Refused {
             address: address.to_owned(),
             reason: format!("it speaks protocol versions {theirs}, this node {spoken}: upgrade the older one"),

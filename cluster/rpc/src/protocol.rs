@@ -13,8 +13,12 @@ use std::sync::Arc;
 /// The newest protocol version that this binary supports.
 pub const PROTOCOL: u32 = 11;
 
-/// The oldest protocol version that this binary supports, to allow rolling upgrades.
-pub const PROTOCOL_OLDEST: u32 = 1;
+/// The oldest protocol version that this binary speaks, which is that of the previous release. Data of older versions
+/// still opens.
+pub const PROTOCOL_OLDEST: u32 = 10;
+
+/// The protocol version of a stored state that names none.
+pub const PROTOCOL_FIRST: u32 = 1;
 
 /// The inclusive range of protocol versions that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -159,10 +159,14 @@ impl AddressBook {
     }
 
     /// Returns a callback for the protocol versions that this node accepts, excluding those older than the version in
-    /// effect.
-    pub(super) fn spoken(&self, versions: Versions) -> SupportedVersions {
+    /// effect. With an outdated directory, it accepts only this release until its cluster is upgraded.
+    pub(super) fn spoken(&self, versions: Versions, is_outdated: bool) -> SupportedVersions {
         let view = self.view.clone();
-        Arc::new(move || view.get().map_or(versions, |topology| versions.since(topology.protocol())))
+        let at_first = if is_outdated { versions.newest } else { versions.oldest };
+        Arc::new(move || {
+            let in_effect = view.get().map(|topology| topology.protocol());
+            versions.since(in_effect.filter(|protocol| *protocol >= versions.oldest).unwrap_or(at_first))
+        })
     }
 
     /// Returns a callback that lists the nodes to try when looking for a group's leader.

@@ -19,6 +19,7 @@ use pharos_rpc::{Network, NetworkOptions, ProbeError};
 use tracing::{error, info, warn};
 
 use super::address_book::{AddressBook, KnownMembers};
+use super::member_prober::MemberProber;
 use super::messages::{self, Application, JoinRequest, JoinResponse};
 use super::peer_service::{PeerService, introduction_of, known_members};
 use super::survey::survey;
@@ -27,7 +28,7 @@ use crate::bootstrap::{
     BootstrapFlags, Decision, JoinRoute, OwnState, Probe, ProbeResponse, addresses, decide, merging,
 };
 use crate::group::StartMode;
-use crate::node::{ClusterOptions, NodeDir, NodeError, NodeOptions, OpenPartition, RaftNode};
+use crate::node::{ClusterOptions, FindMembers, NodeDir, NodeError, NodeOptions, OpenPartition, RaftNode};
 use crate::service::GroupService;
 
 /// Maximum number of concurrent probes.
@@ -137,7 +138,8 @@ async fn start_once(
     }
 
     let own = dir.node_id(options.node.fresh.node)?;
-    let network = Arc::new(network(own, &book, options)?);
+    let is_outdated = dir.is_outdated(options.node.cluster.spoken.oldest);
+    let network = Arc::new(network(own, is_outdated, &book, options)?);
     let groups = Arc::new(GroupService::default());
 
     // Report the cluster id from the start. If this node appeared fresh even once, another node could bootstrap the
@@ -164,8 +166,15 @@ async fn start_once(
 
     let mut random = fastrand::Rng::with_seed(options.seed);
     let flags = flags(&dir, &options.flags);
-    let starting =
-        MemberStarter { own, options, flags: &flags, network: &network, book: &book, silent: Mutex::default() };
+    let starting = MemberStarter {
+        own,
+        is_outdated,
+        options,
+        flags: &flags,
+        network: &network,
+        book: &book,
+        silent: Mutex::default(),
+    };
     let state = match dir.cluster() {
         Some(cluster) => OwnState::Member { node: own, cluster: cluster.id.clone(), name: cluster.name.clone() },
         None => OwnState::Fresh,
@@ -229,13 +238,18 @@ fn flags(dir: &NodeDir, given: &BootstrapFlags) -> BootstrapFlags {
     }
 }
 
-fn network(own: NodeId, book: &Arc<AddressBook>, options: &MemberOptions) -> Result<Network, MemberError> {
+fn network(
+    own: NodeId,
+    is_outdated: bool,
+    book: &Arc<AddressBook>,
+    options: &MemberOptions,
+) -> Result<Network, MemberError> {
     Ok(Network::new(NetworkOptions {
         cluster: options.flags.name.clone(),
         node: own,
         address: options.flags.address.clone(),
         members: book.members(),
-        spoken: book.spoken(options.node.cluster.spoken),
+        spoken: book.spoken(options.node.cluster.spoken, is_outdated),
         security: options.security.clone(),
         certificates: options.certificates.clone(),
         transport: Arc::clone(&options.transport),
@@ -249,6 +263,8 @@ fn network(own: NodeId, book: &Arc<AddressBook>, options: &MemberOptions) -> Res
 
 struct MemberStarter<'a> {
     own: NodeId,
+    /// Whether the directory is of a release before the previous one.
+    is_outdated: bool,
     options: &'a MemberOptions,
     flags: &'a BootstrapFlags,
     network: &'a Arc<Network>,
@@ -352,6 +368,9 @@ impl MemberStarter<'_> {
                     self.log_unreachable(&address, reason);
                     None
                 }
+                Err(error @ ProbeError::Refused { .. }) if self.is_outdated => {
+                    return Err(NodeError::Outdated { reason: error.to_string() }.into());
+                }
                 Err(error @ ProbeError::Refused { .. }) => {
                     return Err(MemberError::Refused { reason: error.to_string() });
                 }
@@ -428,6 +447,28 @@ impl MemberStarter<'_> {
         }
     }
 
+    /// The flags need not name all members, and members may have moved while the cluster was stopped.
+    fn member_finder(&self, cluster: &str) -> FindMembers {
+        let prober = Arc::new(MemberProber {
+            own: self.own,
+            cluster: cluster.to_owned(),
+            network: Arc::clone(self.network),
+            book: Arc::clone(self.book),
+            flags: self.options.flags.clone(),
+        });
+        let random = Mutex::new(fastrand::Rng::with_seed(self.options.seed));
+
+        Arc::new(move || {
+            let prober = Arc::clone(&prober);
+            let mut random = random.lock().fork();
+            Box::pin(async move {
+                let errors = prober.probe(prober.book.take_unrecorded(), &mut random).await;
+                let refusal = errors.iter().find(|error| matches!(error, ProbeError::Refused { .. }));
+                refusal.map_or(Ok(()), |refusal| Err(refusal.to_string()))
+            })
+        })
+    }
+
     fn node_options(&self, entry: &StartOutcome, groups: &Arc<GroupService>) -> NodeOptions {
         let given = &self.options.node;
         let mut options = given.clone();
@@ -446,6 +487,10 @@ impl MemberStarter<'_> {
             addresses: self.options.addresses(),
             topology: self.book.view.clone(),
             spoken: given.cluster.spoken,
+            find_members: match entry {
+                StartOutcome::GoOn { cluster } => self.member_finder(cluster),
+                StartOutcome::Bootstrap | StartOutcome::Joined(_) => Arc::clone(&given.cluster.find_members),
+            },
             is_starting: given.cluster.is_starting,
         };
         options

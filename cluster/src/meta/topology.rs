@@ -11,7 +11,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use pharos_model::{Era, NodeId};
-use pharos_rpc::protocol::{PROTOCOL, PROTOCOL_OLDEST};
+use pharos_rpc::protocol::{PROTOCOL, PROTOCOL_FIRST};
 use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -180,7 +180,7 @@ impl Topology {
 
     /// Returns the protocol version in effect, which every member supports. It never decreases.
     pub fn protocol(&self) -> u32 {
-        self.raised_to.unwrap_or(PROTOCOL_OLDEST)
+        self.raised_to.unwrap_or(PROTOCOL_FIRST)
     }
 
     /// Raises the protocol version in effect to `to`. `speakers` are the nodes that support it. Rejected if any member

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use pharos_fs::{FileSystem, LockGuard, is_lost, read_all, replace};
 use pharos_model::NodeId;
-use pharos_rpc::protocol::{PROTOCOL, PROTOCOL_OLDEST};
+use pharos_rpc::protocol::{PROTOCOL, PROTOCOL_FIRST};
 use serde::{Deserialize, Serialize};
 use tracing::{error, warn};
 
@@ -273,11 +273,16 @@ impl NodeDir {
         }
     }
 
+    /// Returns whether the directory was last used with a protocol version before `oldest`.
+    pub(crate) fn is_outdated(&self, oldest: u32) -> bool {
+        self.identity.as_ref().is_some_and(|it| it.initialized && it.protocol.unwrap_or(PROTOCOL_FIRST) < oldest)
+    }
+
     /// Records the protocol version in effect. Binaries that do not support it then reject the directory, because they
     /// cannot read what the node writes from here on.
     pub(crate) fn note_protocol(&mut self, protocol: u32) -> Result<(), DirError> {
         match &self.identity {
-            Some(identity) if protocol > identity.protocol.unwrap_or(PROTOCOL_OLDEST) => {
+            Some(identity) if protocol > identity.protocol.unwrap_or(PROTOCOL_FIRST) => {
                 self.write(NodeIdentity { version: VERSIONS[1], protocol: Some(protocol), ..identity.clone() })
             }
             _ => Ok(()),

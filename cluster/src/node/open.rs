@@ -19,6 +19,7 @@ use tracing::{error, info};
 
 use super::checkpointer::Checkpointer;
 use super::disk_monitor::DiskMonitor;
+use super::migration::migrate;
 use super::{NodeDir, NodeError, NodeOptions, OpenPartition, RaftNode, blocking};
 use crate::election_gate::ElectionGateTimes;
 use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartMode, stop};
@@ -75,7 +76,8 @@ impl RaftNode {
             let stopping = watch::Sender::new(false);
             let (monitor, statuses) = monitor(&context, &groups, &stopping, &options.supervisor);
 
-            let opening = NodeOpener { dir: &dir, context: &context, options: &options, open: &open, groups: &groups };
+            let mut opening =
+                NodeOpener { dir: &mut dir, context: &context, options: &options, open: &open, groups: &groups };
             let opened = opening.open_groups(&router, &reads).await;
             let (cluster, meta) = match opened {
                 Ok(opened) => opened,
@@ -244,7 +246,7 @@ fn monitor(
 
 /// State shared by the steps of opening a node.
 struct NodeOpener<'a> {
-    dir: &'a NodeDir,
+    dir: &'a mut NodeDir,
     context: &'a GroupContext,
     options: &'a NodeOptions,
     open: &'a OpenPartition,
@@ -254,7 +256,7 @@ struct NodeOpener<'a> {
 impl NodeOpener<'_> {
     /// Opens the metadata group, determines the cluster's identity, and then opens the partitions.
     async fn open_groups(
-        &self,
+        &mut self,
         router: &Arc<LeaderRouter>,
         reads: &Arc<ReadIndexer>,
     ) -> Result<(Cluster, MetaClient), NodeError> {
@@ -280,6 +282,11 @@ impl NodeOpener<'_> {
         } else {
             self.wait_for_metadata(&group, &machine).await?
         };
+        if self.is_outdated() {
+            migrate(&meta, &self.options.cluster).await?;
+        }
+        self.dir.note_protocol(meta.topology().latest().protocol())?;
+
         // A first start that was interrupted still counts as a bootstrap, because no other node can have these
         // partitions yet.
         let is_bootstrap = self.options.cluster.start == StartMode::Bootstrap && !self.dir.is_initialized();
@@ -292,6 +299,10 @@ impl NodeOpener<'_> {
         };
         self.note_damage(damaged, alone).await?;
         Ok((cluster, meta))
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.dir.is_outdated(self.options.cluster.spoken.oldest)
     }
 
     /// Records which replicas stay closed because they must be rebuilt. Clears the damage marks of the open ones, which
@@ -340,14 +351,16 @@ impl NodeOpener<'_> {
         Ok(cluster)
     }
 
-    /// Waits until the local metadata replica contains the cluster. Returns immediately for an existing member.
+    /// Waits until the local metadata replica contains the cluster, and for a new member also the protocol version in
+    /// effect. Returns immediately for an existing member.
     async fn wait_for_metadata(&self, group: &Group, machine: &MetaStateMachine) -> Result<Cluster, NodeError> {
         let waited = self.options.leader_wait_max;
         let mut applied = group.applied();
         let named = async {
             loop {
                 applied.mark_unchanged();
-                if let Some(cluster) = machine.cluster() {
+                let has_protocol = machine.topology().latest().protocol() >= self.options.cluster.spoken.oldest;
+                if let Some(cluster) = machine.cluster().filter(|_| has_protocol || self.is_outdated()) {
                     return Ok(cluster);
                 }
                 if applied.changed().await.is_err() {

@@ -1,7 +1,7 @@
 //! Decides whether a group may start an election on this node. This is a pure decision; [`crate::group_monitor`]
 //! carries it out.
 //!
-//! Earlier releases do not know pre-votes. A partitioned node would campaign repeatedly, and its high term would depose the leader
+//! Release 0.3.0 does not know pre-votes. A partitioned node would campaign repeatedly, and its high term would depose the leader
 //! once it reconnects. A group therefore starts an election only while this node is in contact with a quorum of its
 //! voters. After contact is restored, it waits so that the current leader can reach it first.
 

@@ -21,7 +21,7 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -102,8 +102,6 @@ pub(crate) struct GroupContext {
     pub windows: Arc<SendWindows>,
     pub disk: SharedDiskHealth,
     pub links: SharedLinks,
-    /// The protocol version in effect, as recorded in the node's directory.
-    pub protocol: Arc<AtomicU32>,
     pub proposer: ProposerOptions,
     pub leader_wait_max: Duration,
     pub metrics: RaftMetrics,

@@ -21,7 +21,7 @@ use crate::read_error::ReadError;
 
 /// Format version of all messages in this module.
 const VERSION: u8 = 1;
-/// Format version of a proposal for a partition that has been restarted, which requires protocol version 7.
+/// Format version of a proposal for a partition that has been restarted.
 const VERSION_WITH_GENERATION: u8 = 2;
 
 /// A leader's request to confirm that it still has the receiver's vote, for many groups at once.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The faults of a node that is running. Nodes of older releases report none.
+/// The faults of a node that is running.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeHealth {
     /// Whether the node is not ready yet, because it catches up or loads its rules after its start.

@@ -5,11 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use pharos_model::{Feature, NodeId};
+use pharos_model::NodeId;
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::GroupId;
 use prometheus::IntGauge;
@@ -24,8 +23,6 @@ pub(crate) struct SharedHeartbeats {
     pub peers: Arc<dyn Peers>,
     /// The time between two calls to a node, and the timeout of each.
     pub interval: Duration,
-    /// The protocol version in effect.
-    pub protocol: Arc<AtomicU32>,
     pub resting_groups: IntGauge,
 }
 
@@ -39,7 +36,6 @@ impl SharedHeartbeats {
     }
 
     async fn send_round(&self) {
-        let is_supported = Feature::SharedHeartbeats.is_in(self.protocol.load(Ordering::Relaxed));
         let mut by_node: BTreeMap<NodeId, Vec<Heartbeat>> = BTreeMap::new();
         let mut sharing = Vec::new();
         for group in self.groups.all() {
@@ -50,7 +46,7 @@ impl SharedHeartbeats {
 
             if status.is_alone(self.own) {
                 sharing.push(group);
-            } else if is_supported && let Some(heartbeat) = group.next_shared_heartbeat(&status) {
+            } else if let Some(heartbeat) = group.next_shared_heartbeat(&status) {
                 for node in status.members().filter(|node| *node != self.own) {
                     by_node.entry(node).or_default().push(heartbeat);
                 }

@@ -391,8 +391,8 @@ impl Member {
     }
 
     /// Asks for permission to stop this node within `duration` from now, at most [`STOP_LEASE_MAX`]. Returns whether a
-    /// lease backs it, or the reason why the node must wait. There is no lease while the cluster has nodes of an older
-    /// release, if the node belongs to no group that has a quorum, or if it is too broken to get one.
+    /// lease backs it, or the reason why the node must wait. There is no lease if the node belongs to no group that has a
+    /// quorum, or if it is too broken to get one.
     pub async fn request_stop(&self, duration: Duration) -> Result<bool, String> {
         // A rollout may have replaced the files just before it asks.
         self.network.reload_certificates().await;

@@ -26,7 +26,7 @@ pub(crate) mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -249,6 +249,8 @@ pub struct RaftNode {
     starting: AtomicBool,
     shutting_down: AtomicBool,
     spoken: Versions,
+    /// The protocol version in effect, as recorded in the directory.
+    protocol: AtomicU32,
     /// Set to the reason when a store can no longer be trusted.
     store_lost: watch::Receiver<Option<String>>,
     drain_max: Duration,
@@ -347,9 +349,9 @@ impl RaftNode {
         self.router.propose_in(group_of(partition), generation, command, sending, None).await
     }
 
-    /// Returns an outbox for the proposals of one write, or `None` while the cluster has nodes of an older release.
-    pub fn outbox(&self) -> Option<Outbox> {
-        self.supports(Feature::ProposeMany).then(|| Outbox::new(Arc::clone(&self.router)))
+    /// Returns an outbox for the proposals of one write.
+    pub fn outbox(&self) -> Outbox {
+        Outbox::new(Arc::clone(&self.router))
     }
 
     /// Runs an application request on a partition's leader, whichever node that is. `call` calls one node, possibly this
@@ -417,7 +419,7 @@ impl RaftNode {
     /// decreases. It is recorded in the directory before it is returned here, so an older binary can no longer open the
     /// directory.
     pub fn protocol(&self) -> u32 {
-        self.context.protocol.load(Ordering::Relaxed)
+        self.protocol.load(Ordering::Relaxed)
     }
 
     /// Returns whether every member understands the feature, according to [`Self::protocol`].
@@ -434,7 +436,7 @@ impl RaftNode {
         let protocol = self.meta.topology().latest().protocol();
         if protocol > self.protocol() {
             self.dir.lock().note_protocol(protocol)?;
-            self.context.protocol.store(protocol, Ordering::Relaxed);
+            self.protocol.store(protocol, Ordering::Relaxed);
         }
         Ok(())
     }

@@ -20,14 +20,13 @@ mod votes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use pharos_model::{Feature, NodeId};
+use pharos_model::NodeId;
 use pharos_rpc::peers::CallError;
 use pharos_wal::entry::GroupId;
 use tokio::time::Instant;
@@ -54,8 +53,6 @@ type Points = CallBatcher<GroupId, Result<u64, ReadError>, CallError>;
 #[derive(Debug)]
 pub(crate) struct ReadIndexer {
     router: Arc<LeaderRouter>,
-    /// The protocol version that is in effect.
-    protocol: Arc<AtomicU32>,
     votes: VoteChecker,
     search_delay: Mutex<SearchDelay>,
     shared: Mutex<BTreeMap<NodeId, NodeBatches>>,
@@ -75,16 +72,13 @@ impl std::fmt::Debug for NodeBatches {
 }
 
 impl ReadIndexer {
-    pub(crate) fn new(router: Arc<LeaderRouter>, protocol: Arc<AtomicU32>) -> Self {
-        let votes = VoteChecker::new(Arc::clone(&router), Arc::clone(&protocol));
-        Self { router, protocol, votes, search_delay: Mutex::default(), shared: Mutex::default() }
+    pub(crate) fn new(router: Arc<LeaderRouter>) -> Self {
+        let votes = VoteChecker::new(Arc::clone(&router));
+        Self { router, votes, search_delay: Mutex::default(), shared: Mutex::default() }
     }
 
     /// Returns the read index of each group, within `timeout`.
     pub(crate) async fn read_indexes(&self, groups: Vec<GroupId>, timeout: Duration) -> ReadIndexes {
-        if !Feature::VoteChecks.is_in(self.protocol.load(Ordering::Relaxed)) {
-            return self.request_from_leaders(groups, timeout).await;
-        }
         let plan = self.votes.plan(&groups);
         let checks = plan.by_peers.iter().map(|(peers, votes)| self.confirm_with(peers, votes, timeout));
         let (checked, mut indexes) = join(join_all(checks), self.request_from_leaders(plan.unchecked, timeout)).await;
@@ -140,7 +134,8 @@ impl ReadIndexer {
         indexes
     }
 
-    async fn request_from_leaders(&self, groups: Vec<GroupId>, timeout: Duration) -> ReadIndexes {
+    /// Returns the read indexes without a check of votes.
+    pub(crate) async fn request_from_leaders(&self, groups: Vec<GroupId>, timeout: Duration) -> ReadIndexes {
         let requests =
             groups.into_iter().map(|group| async move { (group, self.request_from_leader(group, timeout).await) });
         join_all(requests).await.into_iter().collect()

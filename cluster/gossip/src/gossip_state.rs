@@ -51,10 +51,9 @@ pub struct Load {
     pub series: u64,
     /// Number of partitions that the node leads.
     pub leads: u64,
-    /// Free space on the disk that holds the storage path. Older releases do not publish it.
+    /// Free space on the disk that holds the storage path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
-    /// Older releases do not publish it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory: Option<Memory>,
 }

@@ -74,8 +74,8 @@ mod tests {
             let names: Vec<String> = features.map(|feature| format!("`{feature:?}`")).collect();
             format!("| {version} | {} |", names.join(", "))
         };
-        assert_eq!(documented, (2..=PROTOCOL).map(row).collect::<Vec<_>>());
-        assert!(Feature::ALL.iter().all(|feature| (2..=PROTOCOL).contains(&feature.since())));
+        assert_eq!(documented, (PROTOCOL_OLDEST + 1..=PROTOCOL).map(row).collect::<Vec<_>>());
+        assert!(Feature::ALL.iter().all(|feature| (PROTOCOL_OLDEST + 1..=PROTOCOL).contains(&feature.since())));
     }
 
     #[test]

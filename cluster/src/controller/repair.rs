@@ -21,7 +21,7 @@ const FREE_DISK_PARTS: u64 = 2;
 pub enum RepairObstacle {
     #[error("node {0} runs with --cluster.repair-after=0")]
     TurnedOff(NodeId),
-    #[error("node {0} runs an older release, or does not report its status")]
+    #[error("node {0} does not report its status")]
     Unreported(NodeId),
     #[error("fewer than three nodes would remain: add a node")]
     TooFewNodes,

@@ -1,6 +1,6 @@
 //! Leadership transfer to another voter.
 //!
-//! Openraft's own transfer needs messages that earlier releases do not know. An election on a voter that lacks an
+//! Openraft's own transfer needs messages that release 0.3.0 does not know. An election on a voter that lacks an
 //! entry, or while the leader is still writing, leaves the group without a leader for seconds. The leader therefore
 //! pauses proposals, waits until the target has all entries, and then requests it to start an election. Commands that
 //! arrive in the meantime wait and are then redirected to the new leader. If the transfer fails, they are proposed here.

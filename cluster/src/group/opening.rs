@@ -80,7 +80,6 @@ impl Group {
             longest_log: Arc::clone(&longest_log),
             purging: purging.subscribe(),
             heartbeat: context.times.heartbeat,
-            protocol: Arc::clone(&context.protocol),
             metrics: context.metrics.clone(),
         };
 

@@ -28,10 +28,10 @@ pub struct GroupReport {
     /// Index of the last entry that each member is known to have. Missing until the member has responded to the leader.
     #[serde(rename = "matched")]
     pub match_index: BTreeMap<NodeId, u64>,
-    /// The members that have lagged for several seconds. Leaders of older releases report none.
+    /// The members that have lagged for several seconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub behind: BTreeMap<NodeId, Backlog>,
-    /// The memory that each replica needs. Leaders of older releases do not report it.
+    /// The memory that each replica needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// The estimated CPU usage of the leader's scrapes and rules. A new leader does not know it yet.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use pharos_model::{Clock, Feature, NodeId, TimestampMs};
+use pharos_model::{Clock, NodeId, TimestampMs};
 use pharos_rpc::peers::Peers;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
@@ -63,9 +63,6 @@ impl ClockPoller {
     }
 
     pub(super) async fn round(&self) {
-        if !self.node.supports(Feature::ClockReports) {
-            return;
-        }
         let mut others = self.node.meta_group().status().all_voters();
         let own_votes = others.remove(&self.node.node_id());
         let polled = others.len();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use pharos_model::{Clock, Feature, NodeId};
+use pharos_model::{Clock, NodeId};
 use pharos_rpc::Network;
 use pharos_rpc::peers::{CallError, Peers};
 use tracing::{info, warn};
@@ -49,14 +49,12 @@ impl LinkMonitor {
                 due = sample_ticks.tick() => {
                     delays.record(due.elapsed());
                     self.publish_delay(delays.recurring());
-                    if self.node.supports(Feature::LinkProbes) {
-                        self.sample();
-                    }
+                    self.sample();
                 }
-                _ = probe_ticks.tick() => if self.node.supports(Feature::LinkProbes) {
+                _ = probe_ticks.tick() => {
                     let due = links.lock().begin_probes(self.clock.monotonic());
                     probes.extend(due.into_iter().map(|node| self.probe(node)));
-                },
+                }
             }
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_model::causes::with_causes;
-use pharos_model::{Feature, NodeId, PartitionId};
+use pharos_model::{NodeId, PartitionId};
 use pharos_wal::entry::{GroupId, META_GROUP, group_of};
 use tracing::error;
 
@@ -23,9 +23,7 @@ pub(super) async fn run(node: Arc<RaftNode>, interval: Duration) {
     let mut started_in_term = BTreeMap::new();
     loop {
         pharos_tick::tick(interval).await;
-        if node.supports(Feature::LogHashes) {
-            start_hashes(&node, &mut started_in_term).await;
-        }
+        start_hashes(&node, &mut started_in_term).await;
         if let Err(error) = node.save_outvoted_replicas().await {
             error!(
                 error = with_causes(&error),

@@ -32,8 +32,7 @@ pub(super) struct Report {
     /// The node accepts no leadership, because it is shutting down or its disk is full or slow.
     #[serde(default)]
     pub leaving: bool,
-    /// The newest protocol version that the node supports. A report without this field means version 1.
-    #[serde(default = "first_protocol")]
+    /// The newest protocol version that the node supports.
     pub protocol: u32,
     /// How far the node's clock is ahead of the agreed time, if there is an agreement.
     #[serde(default)]
@@ -46,13 +45,9 @@ pub(super) struct Report {
     /// The recent hashes of each replica, by group number.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hashes: BTreeMap<u32, Vec<HashMark>>,
-    /// The storage members that the node has not heard from recently. Older releases do not report them.
+    /// The storage members that the node has not heard from recently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silences: Option<Silences>,
-}
-
-fn first_protocol() -> u32 {
-    1
 }
 
 /// The term, configuration and placement epoch for which a change to a group was planned. The receiver rejects the
@@ -83,8 +78,7 @@ pub(super) struct JoinRequest {
     pub replaces: Option<NodeId>,
 }
 
-/// A join request. That of a query node is nested, so that an older release rejects it instead of giving the node
-/// replicas.
+/// A join request. That of a query node is nested.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum Application {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream;
-use pharos_model::{Clock, Feature, NodeId, PartitionId};
+use pharos_model::{Clock, NodeId, PartitionId};
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
 use pharos_watch::Latest;
@@ -46,7 +46,6 @@ pub(super) fn report(node: &RaftNode, clock: &AgreedClock) -> Report {
     let protocol = node.spoken().newest;
     let clock_ahead_ms = clock.ahead_ms();
     let health = node.health();
-    // Controllers of older releases do not know `health`, but they transfer no leadership to a node that is leaving.
     let leaving = node.is_leaving() || health.disk_error.is_some() || node.is_yielding();
     let excluded: BTreeSet<NodeId> = node.groups().iter().flat_map(|group| group.excluded()).collect();
     let excluded = excluded.into_iter().collect();
@@ -88,10 +87,6 @@ impl ReportCollector {
             }
 
             let network_slow = excluded.contains(&node);
-            // An older release reports only that it accepts no leadership, for which its disk is the other reason.
-            let is_old = !Feature::StopLeases.is_in(report.protocol);
-            let has_good_disk = report.health.disk_error.is_none() && !report.health.disk_slow;
-            let stopping = report.health.stopping || is_old && report.leaving && has_good_disk;
             let diverged = divergences.iter().filter(|divergence| divergence.suspects.contains(&node));
             let diverged = diverged.map(|divergence| divergence.group.to_string()).collect();
             let partitions = |reported: Vec<u16>| reported.into_iter().map(PartitionId).collect();
@@ -105,7 +100,7 @@ impl ReportCollector {
                     leaving: report.leaving || network_slow,
                     protocol,
                     clock_ahead_ms: report.clock_ahead_ms,
-                    health: NodeHealth { network_slow, stopping, diverged, ..report.health },
+                    health: NodeHealth { network_slow, diverged, ..report.health },
                 },
             );
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_model::causes::with_causes;
-use pharos_model::{Clock, Feature, NodeId};
+use pharos_model::{Clock, NodeId};
 use pharos_watch::{Latest, TakeLatest};
 use tokio::time::timeout;
 use tracing::{debug, info};
@@ -57,7 +57,7 @@ impl StopLeases {
         if let Some(obstacle) = status.stop_obstacle(&own) {
             return Err(obstacle);
         }
-        if !Feature::StopLeases.is_in(topology.protocol()) || !status.needs_stop_lease(&own) {
+        if !status.needs_stop_lease(&own) {
             return Ok(false);
         }
         if let Err(reason) = read {

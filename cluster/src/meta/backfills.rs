@@ -160,11 +160,6 @@ impl Backfill {
     pub fn is_repair(&self) -> bool {
         self.mode == BackfillMode::Repair
     }
-
-    /// Returns whether the job has a setting that protocol version 9 lacks.
-    pub(super) fn has_options(&self) -> bool {
-        self.mode != BackfillMode::Fill || self.ignores_expiry || self.ignores_deletions || self.ignores_outages
-    }
 }
 
 impl Backfills {

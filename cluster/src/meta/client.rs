@@ -51,13 +51,6 @@ pub enum MetaError {
     UnexpectedResponse,
 }
 
-impl MetaError {
-    /// Fails unless the protocol version in effect includes the feature.
-    pub(crate) fn unless_supported(feature: Feature, in_force: u32) -> Result<(), Self> {
-        if feature.is_in(in_force) { Ok(()) } else { Err(Self::Protocol { needed: feature.since(), in_force }) }
-    }
-}
-
 /// The reason why a manifest pointer was not swapped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SwapError {
@@ -118,7 +111,7 @@ pub enum PlacementChange {
     Cancel(ReplicaMove),
     /// Makes a replica the preferred leader.
     Prefer(NodeId),
-    /// Restarts a partition that has lost its quorum on this node. It requires protocol version 7.
+    /// Restarts a partition that has lost its quorum on this node.
     Restart(NodeId),
 }
 
@@ -128,7 +121,7 @@ pub enum MemberChange {
     /// Adds a node, or updates its addresses and zone. A new node may use another member's address only if it `replaces`
     /// that member, which is then removed, by force if that is necessary and `force` is set.
     Put { node: NodeSpec, replaces: Option<NodeId>, force: bool },
-    /// Like `Put` for a query node. It requires protocol version 7.
+    /// Like `Put` for a query node.
     PutQuery { node: NodeSpec, replaces: Option<NodeId> },
     /// Moves the node's leaderships and then its replicas to other nodes. The node keeps running.
     Drain(NodeId),
@@ -195,10 +188,7 @@ impl MetaClient {
     pub async fn change_members(&self, change: MemberChange, at_ms: i64) -> Result<(), MetaError> {
         let command = match change {
             MemberChange::Put { node, replaces, force } => Command::PutNode { node, replaces, force, at_ms },
-            MemberChange::PutQuery { node, replaces } => {
-                self.require(Feature::Layouts)?;
-                Command::PutQueryNode { node, replaces, at_ms }
-            }
+            MemberChange::PutQuery { node, replaces } => Command::PutQueryNode { node, replaces, at_ms },
             MemberChange::Drain(node) => Command::DrainNode { node, at_ms },
             MemberChange::Undrain(node) => Command::UndrainNode { node, at_ms },
             MemberChange::Remove { node, force } => Command::RemoveNode { node, force, at_ms },
@@ -211,19 +201,18 @@ impl MetaClient {
 
     /// Grants or ends a node's permission to stop.
     pub(crate) async fn change_stop_lease(&self, change: LeaseChange) -> Result<(), MetaError> {
-        self.require(Feature::StopLeases)?;
         self.change(Command::ChangeStopLease(change)).await.map(drop)
     }
 
     /// Replaces the cells if `cells` is their next version. With the first version, the cluster starts to use cells.
     pub async fn set_cells(&self, cells: Cells) -> Result<(), MetaError> {
-        self.require(Feature::Cells)?;
         self.change(Command::SetCells(cells)).await.map(drop)
     }
 
     /// Fails unless all nodes know the metadata commands of the feature.
     fn require(&self, feature: Feature) -> Result<(), MetaError> {
-        MetaError::unless_supported(feature, self.machine.topology().latest().protocol())
+        let in_force = self.machine.topology().latest().protocol();
+        if feature.is_in(in_force) { Ok(()) } else { Err(MetaError::Protocol { needed: feature.since(), in_force }) }
     }
 
     /// Raises the protocol version in effect to `to`. `speakers` are the nodes that support it, and the call fails if
@@ -324,7 +313,6 @@ impl MetaClient {
         writes: BTreeMap<String, SilenceWrite>,
         forget_before_ms: i64,
     ) -> Result<(), SilenceError> {
-        self.require(Feature::Silences)?;
         match self.change(Command::WriteSilences { writes, forget_before_ms }).await? {
             CommandResult::Done => Ok(()),
             CommandResult::SilenceWrittenMeanwhile { id, current } => Err(SilenceError::Conflict { id, current }),
@@ -356,7 +344,6 @@ impl MetaClient {
     /// Returns the login key, which becomes `key` if there is none yet.
     pub async fn login_key_or(&self, key: [u8; 32]) -> Result<[u8; 32], MetaError> {
         if self.machine.login_key().is_none() {
-            self.require(Feature::LoginKey)?;
             self.change(Command::CreateLoginKey { key }).await?;
         }
         self.login_key().await?.ok_or(MetaError::UnexpectedResponse)
@@ -415,7 +402,6 @@ impl MetaClient {
         expected: u64,
         next: ManifestPointer,
     ) -> Result<ManifestPointer, SwapError> {
-        self.require(Feature::ManifestAdoption)?;
         let tenant = tenant.as_str().to_owned();
         let ManifestPointer { version, object } = next;
         self.swap(Command::AdoptManifest { partition: partition.0, tenant, expected, version, object }).await

@@ -1,6 +1,6 @@
 //! Membership changes. Each returns the same result when it is repeated.
 
-use pharos_model::{Feature, NodeId};
+use pharos_model::NodeId;
 
 use super::member::{MEMBERS_MAX, Member, MemberState, NodeSpec, TOMBSTONES_MAX};
 use super::topology::{PartitionPlacement, Topology};
@@ -8,6 +8,10 @@ use crate::majority::is_majority;
 
 /// The reason why a change is rejected, which is returned to the caller.
 type RejectReason = String;
+
+/// The protocol version from which a member may move to an address that is recorded for another one. Logs of earlier
+/// versions must be applied as they were at the time.
+const ADDRESS_EXCHANGE_SINCE: u32 = 9;
 
 impl Topology {
     /// Adds the first member and places all partitions on it. Does nothing if the cluster already has members.
@@ -82,7 +86,7 @@ impl Topology {
         let taken = taken(&spec.peer, |spec| &spec.peer).or_else(|| taken(&spec.http, |spec| &spec.http));
         // Members that have exchanged their addresses would each wait for the other. Requests name the node that they
         // are for, so an outdated record of an address misleads no one.
-        let may_share = known.is_some() && Feature::AddressExchange.is_in(self.protocol());
+        let may_share = known.is_some() && self.protocol() >= ADDRESS_EXCHANGE_SINCE;
         if let Some(reason) = taken.filter(|_| !may_share) {
             return Err(reason);
         }

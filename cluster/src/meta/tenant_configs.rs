@@ -45,7 +45,7 @@ pub struct StoredGroup {
     pub interval_ms: i64,
     pub content: Arc<str>,
     /// The query offset that applies if neither the group nor the tenant's limits have one. It is 0 for the groups of
-    /// releases without `Feature::MimirSettings`, which so keep their timing.
+    /// protocol version 7, which so keep their timing.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub default_delay_ms: i64,
 }

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32};
 
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use pharos_model::supervisor::Need;
-use pharos_model::{Feature, NodeId, PartitionId, Supervisor};
-use pharos_rpc::protocol::PROTOCOL_OLDEST;
+use pharos_model::{NodeId, PartitionId, Supervisor};
 use pharos_wal::entry::{META_GROUP, group_of, partition_of};
 use pharos_wal::payload::commands_record_len;
 use pharos_wal::{Log, RecoveryReport};
@@ -70,7 +69,7 @@ impl RaftNode {
             };
             let router =
                 Arc::new(LeaderRouter::new(node_id, Arc::clone(&groups), routes, options.metrics.raft.clone()));
-            let reads = Arc::new(ReadIndexer::new(Arc::clone(&router), Arc::clone(&context.protocol)));
+            let reads = Arc::new(ReadIndexer::new(Arc::clone(&router)));
             options.cluster.service.serve(Arc::clone(&router), Arc::clone(&reads), &context.log);
 
             let stopping = watch::Sender::new(false);
@@ -92,7 +91,6 @@ impl RaftNode {
             dir.record(&cluster)?;
             let protocol = meta.topology().latest().protocol();
             dir.note_protocol(protocol)?;
-            context.protocol.store(protocol, Ordering::Relaxed);
 
             let (lost, store_lost) = watch::channel(None);
             let checkpointer = Arc::new(Checkpointer {
@@ -146,6 +144,7 @@ impl RaftNode {
                 starting: AtomicBool::new(options.cluster.is_starting),
                 shutting_down: AtomicBool::new(false),
                 spoken: options.cluster.spoken,
+                protocol: AtomicU32::new(protocol),
                 store_lost,
                 drain_max: options.drain_max,
                 opened_at: options.clock.monotonic(),
@@ -199,7 +198,6 @@ fn context(node_id: NodeId, log: Arc<Log>, had_others: bool, options: &NodeOptio
         )),
         disk: Arc::default(),
         links: Arc::new(Mutex::new(Links::new(node_id))),
-        protocol: Arc::new(AtomicU32::new(PROTOCOL_OLDEST)),
         proposer: options.proposer,
         leader_wait_max: options.leader_wait_max,
         metrics: options.metrics.raft.clone(),
@@ -232,7 +230,6 @@ fn monitor(
             groups: Arc::clone(groups),
             peers: Arc::clone(&context.peers),
             interval: context.times.shared_heartbeat(),
-            protocol: Arc::clone(&context.protocol),
             resting_groups: context.metrics.resting_groups.clone(),
         },
         statuses,
@@ -345,7 +342,7 @@ impl NodeOpener<'_> {
         }
 
         // Only a new cluster gets cells without being asked, because an existing one would have to move replicas.
-        if cluster.id == id && Feature::Cells.is_in(meta.topology().latest().protocol()) {
+        if cluster.id == id {
             meta.set_cells(Cells::first(Vec::new())).await?;
         }
         Ok(cluster)

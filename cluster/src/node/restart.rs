@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use pharos_model::{Feature, NodeId, PartitionId};
+use pharos_model::{NodeId, PartitionId};
 use pharos_wal::entry::{LogId, group_of};
 use pharos_watch::Latest;
 use tracing::{info, warn};
@@ -46,7 +46,6 @@ impl RaftNode {
     /// Decides on which node and from what each of these lost partitions would be restarted.
     pub async fn plan_restarts(&self, partitions: &[PartitionId]) -> Result<Vec<PartitionRestart>, RestartError> {
         let topology = self.meta.read_topology().await?;
-        MetaError::unless_supported(Feature::PartitionRestarts, topology.protocol())?;
         let nodes: Vec<NodeId> = topology.storage_members().map(|member| member.spec.id).collect();
         let requests = nodes.into_iter().map(|node| async move { Some((node, self.request_log_ends(node).await?)) });
         let responses = stream::iter(requests).buffer_unordered(LOG_ENDS_REQUESTS_MAX);

@@ -5,15 +5,14 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{BasicNode, LogIdOptionExt, OptionalSend, RaftNetworkV2};
+use pharos_model::NodeId;
 use pharos_model::binary::Malformed;
-use pharos_model::{Feature, NodeId};
 use pharos_rpc::peers::{CallError, Peers};
 use pharos_wal::entry::GroupId;
 use tokio::sync::{Semaphore, watch};
@@ -41,8 +40,6 @@ const SNAPSHOT_RETRY: Duration = Duration::from_secs(2);
 const SNAPSHOT_RETRY_MAX: Duration = Duration::from_secs(60);
 /// A snapshot is abandoned if its transfer makes no progress for this long, or if its installation takes this long.
 const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(600);
-/// Members without [`Feature::LargeSnapshots`] reject larger snapshots.
-const OLD_SNAPSHOT_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 4 << 30 };
 
 /// Creates the network clients of one group.
 #[derive(Clone, Debug)]
@@ -60,8 +57,6 @@ pub(crate) struct GroupNetworkFactory {
     pub longest_log: Arc<LongestLog>,
     pub purging: watch::Receiver<Option<u64>>,
     pub heartbeat: Duration,
-    /// The protocol version in effect.
-    pub protocol: Arc<AtomicU32>,
     pub metrics: RaftMetrics,
 }
 
@@ -85,10 +80,6 @@ enum LinkError {
     Copy { node: NodeId, reason: String },
     #[error("the Raft snapshot for node {node} made no progress for {waited:?}")]
     TimedOut { node: NodeId, waited: Duration },
-    #[error(
-        "the Raft snapshot exceeds the {max} bytes that nodes of an older release accept: it is sent once all nodes are upgraded"
-    )]
-    TooLarge { max: u64 },
     #[error("this replica is damaged, waiting for another one to send the Raft snapshot: {damage}")]
     Damaged { damage: String },
 }
@@ -145,12 +136,7 @@ impl GroupNetwork {
         let copied = copied.map_err(|panicked| failed(panicked.to_string()))?;
         let SnapshotCopy { state, export } = copied.map_err(|error| failed(error.to_string()))?;
 
-        let any_size = Feature::LargeSnapshots.is_in(self.network.protocol.load(Ordering::Relaxed));
-        let max = if any_size { u64::MAX } else { OLD_SNAPSHOT_BYTES_MAX };
-        let Measure { bytes, crc } = measure(&export, max).await.map_err(|error| failed(error.to_string()))?;
-        if bytes > max {
-            return Err(LinkError::TooLarge { max });
-        }
+        let Measure { bytes, crc } = measure(&export).await.map_err(|error| failed(error.to_string()))?;
 
         let damage = export.damage();
         if self.holdback.holds(damage.is_some()) {

@@ -26,8 +26,8 @@ pub(super) struct Measure {
     pub crc: u32,
 }
 
-/// Reads the whole snapshot to measure it. Stops early at the piece that exceeds `bytes_max`.
-pub(super) async fn measure(export: &Arc<dyn Export>, bytes_max: u64) -> Result<Measure, CheckpointError> {
+/// Reads the whole snapshot to measure it.
+pub(super) async fn measure(export: &Arc<dyn Export>) -> Result<Measure, CheckpointError> {
     let mut bytes = 0;
     let mut crc = crc32fast::Hasher::new();
     for number in 0.. {
@@ -41,9 +41,6 @@ pub(super) async fn measure(export: &Arc<dyn Export>, bytes_max: u64) -> Result<
         crc = checked;
         let Some(more) = more else { break };
         bytes += more;
-        if bytes > bytes_max {
-            break;
-        }
     }
     Ok(Measure { bytes, crc: crc.finalize() })
 }
@@ -133,14 +130,13 @@ mod tests {
     #[tokio::test]
     async fn the_sent_bytes_match_the_measured_size_and_checksum() {
         let export: Arc<dyn Export> = Arc::new(Large(5));
-        let measured = measure(&export, u64::MAX).await.unwrap();
+        let measured = measure(&export).await.unwrap();
         let (moved, moves) = watch::channel(());
         let sent = pieces(Arc::clone(&export), moved).collect::<Vec<_>>();
         let sent = with_progress_timeout(sent, moves, Duration::from_secs(9)).await.unwrap();
         let sent: Vec<Bytes> = sent.into_iter().map(Result::unwrap).collect();
         assert!(sent.iter().all(|piece| piece.len() <= PIECE_BYTES));
         assert_eq!(measured, Measure { bytes: 1500 << 10, crc: crc32fast::hash(&sent.concat()) });
-        assert_eq!(measure(&export, 1).await.unwrap().bytes, 300 << 10, "no more is read than has to be");
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,12 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use pharos_model::{Feature, NodeId};
+use pharos_model::NodeId;
 use pharos_rpc::peers::CallError;
 use pharos_wal::entry::{GroupId, META_GROUP};
 
@@ -30,7 +29,6 @@ type Checks = CallBatcher<VoteCheck, VoteChecked, CallError>;
 /// Exchanges the checks of votes with other nodes.
 pub(super) struct VoteChecker {
     router: Arc<LeaderRouter>,
-    protocol: Arc<AtomicU32>,
     calls: Mutex<BTreeMap<NodeId, Arc<Checks>>>,
     /// The leaders in the last read of partitions. Its query also reads the metadata, and can share these calls.
     last_leaders: Mutex<BTreeSet<NodeId>>,
@@ -59,8 +57,8 @@ pub(super) struct CheckPlan {
 }
 
 impl VoteChecker {
-    pub(super) fn new(router: Arc<LeaderRouter>, protocol: Arc<AtomicU32>) -> Self {
-        Self { router, protocol, calls: Mutex::default(), last_leaders: Mutex::default() }
+    pub(super) fn new(router: Arc<LeaderRouter>) -> Self {
+        Self { router, calls: Mutex::default(), last_leaders: Mutex::default() }
     }
 
     /// Checks this node's vote in each group, and chooses the nodes that have to confirm it.
@@ -88,17 +86,12 @@ impl VoteChecker {
         };
 
         for (vote, status) in votes {
-            let peers = complete_quorum(&status.voters, self.router.own, vote.check.leader, cost);
-            match peers.filter(|peers| peers.len() == 1 || self.supports_larger_quorums()) {
+            match complete_quorum(&status.voters, self.router.own, vote.check.leader, cost) {
                 Some(peers) => plan.by_peers.entry(peers).or_default().push(vote),
                 None => plan.unchecked.push(vote.check.group),
             }
         }
         plan
-    }
-
-    fn supports_larger_quorums(&self) -> bool {
-        Feature::QuorumVoteChecks.is_in(self.protocol.load(Ordering::Relaxed))
     }
 
     /// Returns the read index if this node is a quorum by itself and need not wait.
@@ -160,8 +153,7 @@ impl VoteChecker {
         // The caller may not know of a membership change yet, so the leader's voters decide what a quorum is.
         let status = group.status();
         let is_quorum = has_quorum(&status.voters, |voter| voter == check.leader || voter == from);
-        let is_usable = status.term == check.term && (is_quorum || self.supports_larger_quorums());
-        let Some(index) = leader_index(&group, &status).filter(|_| is_usable) else {
+        let Some(index) = leader_index(&group, &status).filter(|_| status.term == check.term) else {
             return VoteChecked::Unconfirmed;
         };
         self.router.metrics.read_indexes.inc();

@@ -140,7 +140,7 @@ async fn send(member: &Member, request: Request, partitions: u16, random: &mut f
     match request {
         Request::WriteOne => drop(write(random.u16(..partitions)).await.unwrap()),
         Request::WriteAll => {
-            let outbox = node.outbox().expect("all nodes run this release");
+            let outbox = node.outbox();
             let generation = |at| node.meta().topology().latest().placement[usize::from(at)].generation;
             let write = |at| outbox.propose_in(PartitionId(at), generation(at), command.clone(), sending);
             assert!(join_all((0..partitions).map(write)).await.iter().all(Result::is_ok));

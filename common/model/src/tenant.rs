@@ -5,8 +5,6 @@ use std::sync::Arc;
 
 /// The maximum length of a tenant ID, in bytes.
 pub const TENANT_ID_BYTES_MAX: usize = 150;
-/// The maximum length of an ID that is not [extended](TenantId::is_extended).
-const BASIC_BYTES_MAX: usize = 64;
 /// Names with another meaning: in paths, beside the tenants in the object store, in `auth.yml`, and in metrics.
 const RESERVED: [&str; 5] = [".", "..", "cluster.json", "*", "(others)"];
 /// The tenant of a request that does not specify one.
@@ -39,11 +37,6 @@ impl TenantId {
 
     pub fn anonymous() -> Self {
         Self(Arc::from(ANONYMOUS))
-    }
-
-    /// Returns whether the ID has a length or a character that releases before protocol version 7 reject.
-    pub fn is_extended(&self) -> bool {
-        self.0.len() > BASIC_BYTES_MAX || !self.0.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
     }
 
     pub fn as_str(&self) -> &str {

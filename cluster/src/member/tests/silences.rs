@@ -3,7 +3,7 @@
 use pharos_watch::Latest;
 
 use super::*;
-use crate::meta::{MetaError, SilenceError, SilenceWrite};
+use crate::meta::{SilenceError, SilenceWrite};
 
 impl TestCluster {
     async fn silence(&self, port: u16, id: &str, expected: u64, content: &str) -> Result<(), SilenceError> {
@@ -39,15 +39,5 @@ async fn silences_survive_a_lost_minority_and_a_full_restart() {
     cluster.kill(3).await;
     cluster.start(ports.iter().map(|&port| listed(port, &ports)).collect()).await;
     cluster.has_silences(&ports, &["one", "two"]).await;
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn silences_wait_until_every_node_knows_them() {
-    let before = Versions { oldest: 1, newest: 3 };
-    let mut cluster = TestCluster { spoken: before, ..TestCluster::default() };
-    cluster.start(vec![listed(1, &[1])]).await;
-    let refused = cluster.silence(1, "a", 0, "one").await.unwrap_err();
-    assert_eq!(refused, MetaError::Protocol { needed: 4, in_force: 3 }.into());
     cluster.stop().await;
 }

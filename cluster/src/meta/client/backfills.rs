@@ -26,10 +26,6 @@ impl MetaClient {
 
     /// Applies a change, and returns the jobs once this node has applied it too.
     pub async fn change_backfill(&self, change: BackfillChange) -> Result<Arc<Backfills>, MetaError> {
-        self.require(Feature::Backfills)?;
-        if matches!(&change, BackfillChange::Create(job) if job.has_options()) {
-            self.require(Feature::ReplacedSamples)?;
-        }
         if matches!(&change, BackfillChange::Create(job) if !job.kept_series.is_empty()) {
             self.require(Feature::RepairEvidence)?;
         }
@@ -53,7 +49,6 @@ impl MetaClient {
     }
 
     pub async fn record_outage(&self, range: TimeRange) -> Result<(), MetaError> {
-        self.require(Feature::ReplacedSamples)?;
         self.change(Command::RecordOutage(Outage { from_ms: range.start_ms, to_ms: range.end_ms })).await.map(drop)
     }
 }

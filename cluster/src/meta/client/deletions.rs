@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pharos_model::{Feature, TenantId};
+use pharos_model::TenantId;
 use pharos_watch::Latest;
 use tokio::sync::watch;
 
@@ -26,11 +26,6 @@ impl MetaClient {
         Ok(self.deletions())
     }
 
-    /// Fails unless all nodes know the commands of a deletion.
-    pub fn check_deletions_supported(&self) -> Result<(), MetaError> {
-        self.require(Feature::TenantDeletion)
-    }
-
     /// Begins the deletion of a tenant, or returns the one that is in progress.
     pub async fn begin_deletion(&self, tenant: &TenantId, now_ms: i64) -> Result<TenantDeletion, MetaError> {
         let deletions = self.read_deletions().await?;
@@ -47,7 +42,6 @@ impl MetaClient {
 
     /// Records a state of a deletion, removes the metadata that it covers, and waits until local lookups see that.
     pub async fn record_deletion(&self, tenant: &TenantId, deletion: TenantDeletion) -> Result<(), MetaError> {
-        self.check_deletions_supported()?;
         self.change(Command::DeleteTenant { tenant: tenant.to_string(), deletion }).await?;
         Ok(self.read_barrier().await?)
     }

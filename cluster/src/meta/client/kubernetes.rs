@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use pharos_model::Feature;
-
 use super::{MetaClient, MetaError};
 use crate::meta::command::Command;
 use crate::meta::kubernetes::{KubernetesObjects, ObjectChange};
@@ -16,7 +14,6 @@ impl MetaClient {
 
     /// Applies a change if the records are still at its revision. A repeated change is refused.
     pub async fn change_kubernetes_objects(&self, change: ObjectChange) -> Result<(), MetaError> {
-        self.require(Feature::KubernetesObjects)?;
         self.change(Command::ChangeKubernetesObjects(change)).await.map(drop)
     }
 }

@@ -1,7 +1,7 @@
 //! Reads and changes the eras and the tenant registry. Lookups use the local replica, and are linearizable only after
 //! [`MetaClient::refresh_layouts`].
 
-use pharos_model::{Feature, Layouts, Schedule, TenantId};
+use pharos_model::{Layouts, Schedule, TenantId};
 use pharos_watch::Latest;
 use tokio::sync::watch;
 
@@ -54,15 +54,12 @@ impl MetaClient {
 
     /// Applies a change, and waits until lookups see it. Concurrent calls share Raft entries and read indexes.
     pub async fn change_layouts(&self, change: LayoutChange) -> Result<(), MetaError> {
-        self.require(Feature::Layouts)?;
         self.change(Command::ChangeLayouts(change)).await?;
         self.refresh_layouts().await
     }
 
     /// Applies a change, and waits until lookups see it.
     pub async fn change_eras(&self, change: EraChange) -> Result<(), MetaError> {
-        let is_cancellation = matches!(change, EraChange::Cancel { .. });
-        self.require(if is_cancellation { Feature::EraCancellation } else { Feature::Layouts })?;
         self.change(Command::ChangeEras(change)).await?;
         self.refresh_layouts().await
     }

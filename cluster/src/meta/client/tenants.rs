@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use pharos_model::Feature;
 use pharos_watch::Latest;
 use tokio::sync::watch;
 
@@ -28,7 +27,6 @@ impl MetaClient {
         // Other changes expect no version, so a late duplicate could undo a newer change.
         let is_conditional = matches!(change, TenantChange::WriteSilences { .. });
         let repeat = if is_conditional { OnUnknownOutcome::Retry } else { OnUnknownOutcome::Report };
-        self.require(Feature::TenantConfigs)?;
         match self.propose(Command::ChangeTenant { tenant: tenant.to_owned(), change, at_ms }, repeat).await? {
             CommandResult::Done => Ok(()),
             CommandResult::SilenceWrittenMeanwhile { id, current } => Err(SilenceError::Conflict { id, current }),
@@ -38,18 +36,6 @@ impl MetaClient {
 
     /// Records that the backup with revision `to` has been restored.
     pub async fn advance_tenant_revision(&self, to: u64) -> Result<(), MetaError> {
-        self.require(Feature::TenantConfigs)?;
         self.change(Command::AdvanceTenantRevision { to }).await.map(drop)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tenant_configs_are_refused_during_an_upgrade() {
-        let check = |protocol| MetaError::unless_supported(Feature::TenantConfigs, protocol);
-        assert_eq!([6, 7].map(check), [Err(MetaError::Protocol { needed: 7, in_force: 6 }), Ok(())]);
     }
 }

@@ -1,6 +1,5 @@
 //! Shared heartbeats. These tests run on simulated time, because they count messages and measure timeouts.
 
-use pharos_model::Feature;
 use tokio::time::{Instant, sleep};
 
 use super::*;
@@ -11,7 +10,6 @@ const PARTITIONS: u16 = 4;
 
 async fn resting_cluster() -> TestCluster {
     let cluster = TestCluster::of(&NODES, PARTITIONS).await;
-    cluster.speak(Feature::SharedHeartbeats.since());
     sleep(TIMES.election_max * 4).await;
     assert_eq!(cluster.running(NODES[0]).metrics.raft.resting_groups.get(), i64::from(PARTITIONS) + 1);
     cluster
@@ -26,7 +24,7 @@ async fn count_messages(cluster: &TestCluster) -> [u64; 3] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_groups_share_one_heartbeat_per_node_once_all_nodes_know_it() {
+async fn idle_groups_share_one_heartbeat_per_node() {
     let _running = determinism::Running::with_seed(1);
     let cluster = resting_cluster().await;
     assert_eq!(count_messages(&cluster).await, [0, 2 * 20, 0]);
@@ -34,11 +32,6 @@ async fn idle_groups_share_one_heartbeat_per_node_once_all_nodes_know_it() {
     cluster.propose(NODES[0], 0, "applied without a read").await.unwrap();
     sleep(TIMES.heartbeat * 3).await;
     assert_eq!(cluster.commands(NODES[2], 0).len(), 1);
-
-    cluster.speak(Feature::SharedHeartbeats.since() - 1);
-    let [appends, shared, votes] = count_messages(&cluster).await;
-    assert!(appends > 2 * 20 * u64::from(PARTITIONS), "{appends}");
-    assert_eq!([shared, votes], [0, 0]);
     cluster.stop().await;
 }
 

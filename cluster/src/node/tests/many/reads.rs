@@ -7,11 +7,25 @@ use pharos_rpc::peers::Method;
 
 use super::*;
 use crate::method;
+use crate::read_error::ReadError;
+
+/// The two ways to get a read index.
+#[derive(Clone, Copy)]
+enum Way {
+    AskLeader,
+    CheckVotes,
+}
 
 impl TestCluster {
-    /// Makes all nodes use the messages of a protocol version.
-    pub(super) fn speak(&self, protocol: u32) {
-        self.hosts.keys().for_each(|node| self.node(*node).context.protocol.store(protocol, Ordering::Relaxed));
+    /// Returns the read index of partition 0.
+    async fn read_index(&self, reader: NodeId, way: Way, timeout: Duration) -> Result<u64, ReadError> {
+        let reads = &self.node(reader).reads;
+        let group = group_of(PartitionId(0));
+        let indexes = match way {
+            Way::AskLeader => reads.request_from_leaders(vec![group], timeout).await,
+            Way::CheckVotes => reads.read_indexes(vec![group], timeout).await,
+        };
+        indexes[&group].clone()
     }
 
     /// Never delivers the messages of these methods.
@@ -48,8 +62,8 @@ async fn a_read_after_a_write_sees_it_on_every_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
     let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 8).await;
-    cluster.speak(6);
-    let all = || (0..8).map(PartitionId);
+    let all = || Vec::from_iter((0..8).map(PartitionId).map(group_of));
+    let ask_leaders = |node| cluster.node(NodeId(node)).reads.request_from_leaders(all(), SOON);
     let sent = || {
         (
             cluster.network.sent(method::READ_INDEXES),
@@ -57,17 +71,17 @@ async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
             cluster.network.sent(method::APPEND),
         )
     };
-    let first = cluster.node(NodeId(2)).read_indexes(all(), SOON).await;
+    let first = ask_leaders(2).await;
     assert!(first.values().all(Result::is_ok) && first.len() == 8, "{first:?}");
     let (points, confirms, _) = sent();
-    cluster.node(NodeId(2)).read_indexes(all(), SOON).await;
+    ask_leaders(2).await;
     let points = sent().0 - points;
     let confirms = sent().1 - confirms;
     assert_eq!(points, 1);
     assert!((1..=2).contains(&confirms), "{confirms} calls to confirm");
     // On the leader, only confirmation calls to the voters are needed, however many reads there are.
     let before = sent();
-    let requests: Vec<_> = (0..50).map(|_| cluster.node(NodeId(1)).read_indexes(all(), SOON)).collect();
+    let requests: Vec<_> = (0..50).map(|_| ask_leaders(1)).collect();
     futures::future::join_all(requests).await;
     assert_eq!(sent().0, before.0);
     assert!(sent().1 - before.1 <= 4, "{} calls to confirm", sent().1 - before.1);
@@ -77,7 +91,6 @@ async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_and_a_follower_confirm_a_read_without_the_third_node() {
     let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    cluster.speak(7);
     cluster.hold_back(&[method::READ_INDEXES, method::CONFIRM]);
     for (reader, command) in (1..=3).map(NodeId).zip(numbered(3)) {
         let before = cluster.network.sent(method::CHECK_VOTES);
@@ -92,7 +105,6 @@ async fn a_reader_checks_three_of_five_votes_without_calls_of_the_leader() {
     let mut cluster = TestCluster::of(&[1, 2, 3, 4, 5].map(NodeId), 1).await;
     cluster.join(NodeId(6)).await;
     cluster.take_in(NodeId(6), 0).await;
-    cluster.speak(9);
     cluster.hold_back(&[method::READ_INDEXES, method::CONFIRM]);
     for ((reader, calls), command) in [(1, 2), (2, 2), (6, 3)].into_iter().zip(numbered(3)) {
         let before = cluster.network.sent(method::CHECK_VOTES);
@@ -112,7 +124,6 @@ async fn a_reader_checks_three_of_five_votes_without_calls_of_the_leader() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_falls_back_to_the_leader_if_the_check_of_votes_stalls() {
     let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    cluster.speak(7);
     cluster.hold_back(&[method::CHECK_VOTES]);
     for (reader, command) in (1..=3).map(NodeId).zip(numbered(3)) {
         cluster.check_read(reader, command).await;
@@ -123,15 +134,12 @@ async fn a_read_falls_back_to_the_leader_if_the_check_of_votes_stalls() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_its_voters_gives_no_read_point() {
-    for protocol in [6, 7] {
+    for way in [Way::AskLeader, Way::CheckVotes] {
         let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-        cluster.speak(protocol);
         cluster.network.cut_one_way(NodeId(2), NodeId(1));
-        let points = cluster.node(NodeId(1)).read_indexes([PartitionId(0)], SOON).await;
-        points[&PartitionId(0)].clone().unwrap();
+        cluster.read_index(NodeId(1), way, SOON).await.unwrap();
         cluster.network.isolate(NodeId(1));
-        let points = cluster.node(NodeId(1)).read_indexes([PartitionId(0)], Duration::from_millis(500)).await;
-        points[&PartitionId(0)].clone().unwrap_err();
+        cluster.read_index(NodeId(1), way, Duration::from_millis(500)).await.unwrap_err();
         cluster.stop().await;
     }
 }
@@ -146,9 +154,8 @@ async fn a_leader_that_restarts_in_its_term_reads_all_acknowledged_commands() {
         }
         cluster.kill(leader, None).await;
         cluster.start(leader, StartMode::Join).await;
-        cluster.speak(6 + round as u32 % 2);
-        let points = cluster.node(leader).read_indexes([PartitionId(0)], SOON).await;
-        let index = points[&PartitionId(0)].clone().unwrap();
+        let way = [Way::AskLeader, Way::CheckVotes][round % 2];
+        let index = cluster.read_index(leader, way, SOON).await.unwrap();
         cluster.group(leader, 0).wait_applied(index, SOON).await.unwrap();
         assert_eq!(cluster.commands(leader, 0).len(), round * 10);
     }
@@ -157,9 +164,8 @@ async fn a_leader_that_restarts_in_its_term_reads_all_acknowledged_commands() {
 
 /// Runs writers and readers while links are cut and leaders change. Each reader notes how many commands were
 /// acknowledged before its read, and must then find at least that many.
-async fn reads_are_never_stale(seed: u64, protocol: u32) {
+async fn reads_are_never_stale(seed: u64, way: Way) {
     let cluster = Arc::new(TestCluster::of(&[1, 2, 3].map(NodeId), 1).await);
-    cluster.speak(protocol);
     let acked = Arc::new(AtomicU64::new(0));
     let stop = Arc::new(AtomicBool::new(false));
     let reads = Arc::new(AtomicU64::new(0));
@@ -188,9 +194,7 @@ async fn reads_are_never_stale(seed: u64, protocol: u32) {
         tasks.push(tokio::spawn(async move {
             while !stop.load(Ordering::SeqCst) {
                 let before = acked.load(Ordering::SeqCst);
-                let points =
-                    cluster.node(NodeId(node)).read_indexes([PartitionId(0)], Duration::from_millis(700)).await;
-                if let Ok(index) = points[&PartitionId(0)]
+                if let Ok(index) = cluster.read_index(NodeId(node), way, Duration::from_millis(700)).await
                     && cluster.group(NodeId(node), 0).wait_applied(index, Duration::from_millis(700)).await.is_ok()
                 {
                     let found = cluster.commands(NodeId(node), 0).len() as u64;
@@ -239,7 +243,7 @@ async fn reads_are_never_stale(seed: u64, protocol: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_are_never_stale_whatever_is_cut() {
     for seed in 0..3 {
-        futures::join!(reads_are_never_stale(seed, 6), reads_are_never_stale(seed, 7));
+        futures::join!(reads_are_never_stale(seed, Way::AskLeader), reads_are_never_stale(seed, Way::CheckVotes));
     }
 }
 
@@ -249,16 +253,14 @@ async fn followers_learn_of_a_commit_from_a_read_without_waiting_for_a_heartbeat
     let times = RaftTimes { heartbeat: hour, election_min: 3 * hour, election_max: 6 * hour };
     let cluster = TestCluster::with_times(&[1, 2].map(NodeId), 1, times).await;
     let held = || cluster.running(NodeId(1)).metrics.raft.commit_notices_held.get();
-    for (protocol, command) in [(6, "through the leader"), (7, "through a pair")] {
-        cluster.speak(protocol);
+    for (way, command) in [(Way::AskLeader, "through the leader"), (Way::CheckVotes, "through a pair")] {
         let held_before = held();
         let applied_before = cluster.commands(NodeId(2), 0);
         cluster.propose(NodeId(1), 0, command).await.unwrap();
         eventually(async || held() > held_before).await;
         assert_eq!(cluster.commands(NodeId(2), 0), applied_before);
 
-        let index =
-            cluster.node(NodeId(2)).read_indexes([PartitionId(0)], SOON).await[&PartitionId(0)].clone().unwrap();
+        let index = cluster.read_index(NodeId(2), way, SOON).await.unwrap();
         cluster.group(NodeId(2), 0).wait_applied(index, SOON).await.unwrap();
         assert_eq!(cluster.commands(NodeId(2), 0).last().unwrap(), command);
     }

@@ -169,39 +169,6 @@ async fn entries_that_a_snapshot_covers_are_no_longer_in_flight() {
     cluster.stop().await;
 }
 
-/// While a node is isolated, writes more than older releases accept in a snapshot, and purges the entries that the node
-/// lacks.
-async fn leave_behind_much(cluster: &TestCluster, absent: NodeId) -> Vec<Bytes> {
-    cluster.network.isolate(absent);
-    let commands: Vec<Bytes> = (0..20).map(|at| Bytes::from(vec![at; 8 << 10])).collect();
-    for command in &commands {
-        cluster.propose(NodeId(1), 0, command.clone()).await.unwrap();
-    }
-    for node in [1, 2] {
-        cluster.wait_for_commands(NodeId(node), 0, &commands).await;
-        drop_log_of(&cluster.group(NodeId(node), 0)).await;
-    }
-    commands
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_may_have_any_size_once_all_members_take_it() {
-    let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    let expected = leave_behind_much(&cluster, NodeId(3)).await;
-    let speak =
-        |protocol| [1, 2].map(|node| cluster.node(NodeId(node)).context.protocol.store(protocol, Ordering::Relaxed));
-    speak(2);
-    cluster.network.heal();
-    eventually(async || {
-        [1, 2].iter().any(|node| cluster.running(NodeId(*node)).metrics.raft.snapshots_failed.get() > 0)
-    })
-    .await;
-    assert!(cluster.commands(NodeId(3), 0).is_empty());
-    speak(3);
-    cluster.wait_for_commands(NodeId(3), 0, &expected).await;
-    cluster.stop().await;
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_after_a_copy_is_there_when_the_copy_is() {
     let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;

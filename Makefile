@@ -36,9 +36,9 @@
 #   make test-long RELEASED=FILE      Runs test-all with 300 seeds and the long tests, then simulate-rules, test-upgrade, test-kubernetes,
 #                         jepsen-short and jepsen-disasters. Jepsen uses a release build and the promised time bounds, so the machine must be idle.
 #                         PARTS="test-unit test-rest" runs only these goals, with the same settings.
-#   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
+#   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from FILE, the binary of the previous release, to this version.
 #   make test-kubernetes RELEASED=FILE   Installs, upgrades, drains and scales the Helm chart on three kubelets in throwaway namespaces,
-#                         which needs root. FILE is the binary of COMMIT (a561847f). PHAROS=FILE uses a binary that is already built.
+#                         which needs root. FILE is the binary of COMMIT (b7aed4fe). PHAROS=FILE uses a binary that is already built.
 #   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
 #                         PHAROS=FILE uses a binary that is already built.
 #   make simulate         Runs SEEDS (300) clusters on simulated time and the model of the controller, in up to five minutes.
@@ -188,7 +188,7 @@ test-node:
 
 test-upgrade:
 ifeq ($(RELEASED),)
-	@. tests/skip.sh && record_skip "the rolling upgrade" "RELEASED is not set to the pharos binary of an earlier release"
+	@. tests/skip.sh && record_skip "the rolling upgrade" "RELEASED is not set to the pharos binary of the previous release"
 else
 	$(if $(wildcard $(RELEASED)),,$(error RELEASED is set to $(RELEASED), which does not exist))
 	PHAROS_RELEASED=$(abspath $(RELEASED)) $(CARGO) test --workspace --test upgrade -- --nocapture

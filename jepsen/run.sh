@@ -6,7 +6,7 @@
 #   run.sh disasters  Runs each disaster once, and the faults that need an S3 bucket or a memory limit.
 #   run.sh alerts     Causes each trouble, or those in TROUBLES, AT_ONCE (3) at a time. The alerts on Pharos itself must fire and resolve.
 # PHAROS and JEPSEN are the two programs, RATE is the number of writes per second, and NODES is the size of the cluster.
-# PHAROS_RELEASED is the binary of an earlier release to upgrade from. TIME_BOUNDS=lenient is for shared machines.
+# PHAROS_RELEASED is the binary of the previous release to upgrade from. TIME_BOUNDS=lenient is for shared machines.
 # Summaries are kept in OUT/results, and `jepsen sum` adds them up.
 # A fault that this machine cannot inject is skipped as tests/skip.sh describes.
 set -euo pipefail
@@ -50,7 +50,7 @@ upgrade() {
 	if [ -n "${PHAROS_RELEASED:-}" ]; then
 		cluster "$@" --released="$PHAROS_RELEASED" --quiet-ms=1500
 	else
-		echo "== $1 was NOT RUN, because PHAROS_RELEASED is not set to the binary of an earlier release"
+		echo "== $1 was NOT RUN, because PHAROS_RELEASED is not set to the binary of the previous release"
 	fi
 }
 

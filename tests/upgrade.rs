@@ -1,18 +1,17 @@
-//! Tests a rolling upgrade from a released version to this one, while the cluster serves writes and queries.
+//! Tests a rolling upgrade from the previous release to this one, while the cluster serves writes and queries.
 //!
 //! The test needs the binary of a release, so `cargo test` does not include it. Run `make test-upgrade RELEASED=FILE`
 //! after every change to a stored format or to a message between nodes.
 
+#[path = "upgrade/features.rs"]
+mod features;
 #[path = "node/harness.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the harness is shared with the whole-node tests, which use all of it")]
 mod harness;
-#[path = "upgrade/new_features.rs"]
-mod new_features;
 #[path = "upgrade/peer_requests.rs"]
 mod peer_requests;
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, RwLock};
 
@@ -206,8 +205,6 @@ fn replace(nodes: &mut [Node], peers: &[u16], at: usize, clients: &Clients) {
     });
     assert_eq!(nodes[at].terminate(), 0);
     nodes[at].program = PathBuf::from(BINARY);
-    nodes[at].arguments.retain(|flag| !new_features::FLAGS.contains(&flag.as_str()));
-    nodes[at].arguments.extend(new_features::FLAGS.map(str::to_owned));
     nodes[at].restart();
     clients.put_back(at);
     wait_at_rest(&nodes[other]);
@@ -226,8 +223,6 @@ fn wait_at_rest(queried: &Node) {
 /// Starts nodes that bootstrap a cluster together. Each holds some of the partitions.
 fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
     let addresses: Vec<String> = peers.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-    let help = String::from_utf8(Command::new(program).args(["server", "--help"]).output().unwrap().stdout).unwrap();
-    let known: Vec<&str> = new_features::FLAGS.into_iter().filter(|flag| help.contains(&flag[2..])).collect();
     let start = |(at, port): (usize, &u16)| {
         let flags = [
             format!("--object-store=file://{}", own.join("objects").display()),
@@ -236,13 +231,14 @@ fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
             format!("--cluster.listen-address=127.0.0.1:{port}"),
             format!("--cluster.initial-nodes={}", addresses.join(",")),
             "--web.enable-admin-api".to_owned(),
+            "--web.enable-mimir-api".to_owned(),
             "--web.shutdown-delay=1h".to_owned(),
             // Growth takes effect at the next block boundary.
             "--storage.seal-interval=1m".to_owned(),
         ];
         let folder = own.join(at.to_string());
         std::fs::create_dir_all(&folder).unwrap();
-        let flags: Vec<&str> = flags.iter().map(String::as_str).chain(known.clone()).collect();
+        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
         Node::launch_program(program, &folder, NO_SCRAPES, &flags)
     };
     let nodes: Vec<Node> = peers.iter().enumerate().map(start).collect();
@@ -253,12 +249,6 @@ fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
     nodes
 }
 
-/// Returns the newest protocol version that a node of the release supports. The first release reports none.
-fn released_protocol(node: &Node) -> u64 {
-    let status = node.data("/api/v1/status/cluster");
-    status["nodes"].as_array().unwrap().iter().filter_map(|node| node["protocol"].as_u64()).max().unwrap_or(1)
-}
-
 #[test]
 fn a_rolling_upgrade_serves_queries_throughout() {
     let released =
@@ -266,12 +256,6 @@ fn a_rolling_upgrade_serves_queries_throughout() {
     let own = tempdir().unwrap();
     let peers: Vec<u16> = (0..NODES).map(|_| free_port()).collect();
     let mut nodes = begin(&released, own.path(), &peers);
-    let has_features = released_protocol(&nodes[0]) >= new_features::PROTOCOL;
-    // Only releases of this version accept uploaded groups and evaluate them without a delay.
-    let has_undelayed_groups = released_protocol(&nodes[0]) == new_features::PROTOCOL;
-    if has_undelayed_groups {
-        new_features::upload_undelayed_rules(&nodes[0]);
-    }
     let clients = Clients::of(&nodes);
     std::thread::scope(|scope| {
         scope.spawn(|| clients.write());
@@ -285,26 +269,17 @@ fn a_rolling_upgrade_serves_queries_throughout() {
         for at in 0..NODES {
             replace(&mut nodes, &peers, at, &clients);
             clients.wait_for_responses();
-            if !has_features && at + 1 < NODES {
-                new_features::assert_refused(&nodes[at]);
-            }
-            if has_features && at + 1 == MIXED_AT {
-                new_features::assert_tenants_work(&nodes);
+            if at + 1 == MIXED_AT {
+                features::assert_tenants_work(&nodes);
                 nodes.iter().for_each(peer_requests::assert_served);
             }
         }
-        if !has_features {
-            new_features::assert_tenants_work(&nodes);
-        }
         peer_requests::assert_served(&nodes[0]);
         clients.wait_for_responses();
-        new_features::assert_growth_works(&nodes);
+        features::assert_growth_works(&nodes);
         clients.wait_for_responses();
     });
-    if has_undelayed_groups {
-        new_features::assert_timing_is_kept(&nodes[0]);
-    }
-    new_features::assert_auth_works(&nodes);
+    features::assert_auth_works(&nodes);
     let figures = clients.figures.into_inner().unwrap();
     println!(
         "{} queries: {} wrong, {} failed on new nodes, {} on released ones; {} rounds written, {} requests repeated",

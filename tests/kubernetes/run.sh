@@ -2,7 +2,7 @@
 # Runs the tests in pods/ on a Kubernetes cluster that exists only in namespaces of its own. It needs root. Arguments go to pytest.
 #   PHAROS    the binary under test
 #   RELEASED  the binary of the release that is upgraded
-#   COMMIT    the commit of that release, which has its chart and its image, by default a561847f
+#   COMMIT    the commit of that release, which has its chart and its image, by default b7aed4fe
 #   OUT       a folder that receives the logs of all servers and pods, as logs.tar.gz
 set -euo pipefail
 PHAROS="$(realpath --canonicalize-existing "${PHAROS:?set PHAROS to the binary under test}")"
@@ -13,7 +13,7 @@ cd "$(dirname "$0")/../.."
 . tests/kubernetes/pods/cgroups.sh
 
 check="the tests on Kubernetes"
-release="${COMMIT:-a561847f}"
+release="${COMMIT:-b7aed4fe}"
 python="${PYTHON:-python3}"
 skip_without "$check" buildah cc containerd coredns ctr etcd helm ip iptables kube-apiserver kube-controller-manager kube-proxy \
 	kube-scheduler kubectl kubelet openssl ptp runc strip weed

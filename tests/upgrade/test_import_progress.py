@@ -6,8 +6,7 @@ import shlex
 import old_history
 import pytest
 from conftest import group, pharos  # noqa: F401
-from samples import HOUR, metric, now, output, reload, run, series, url, write
-from servers import eventually
+from samples import HOUR, now, output, reload, run, series, url, write
 from test_import import FLAGS, count, imported, retention, retention_since
 from test_import_downsampled import at, scraped
 from test_import_histograms import KEPT_BLOCK
@@ -37,7 +36,6 @@ def test_an_import_that_a_release_left_incomplete_is_completed(group, pharos, tm
 
 
 def test_samples_that_a_release_has_removed_are_sent_again(group, pharos, tmp_path):  # noqa: F811
-    """Releases up to 6894342b keep the progress of samples that they remove."""
     write_block(tmp_path, scraped(18), (at(0), at(18)), {})
     server = group.pharos(os.environ["PHAROS_RELEASED"], *FLAGS).ready()
     for _ in range(2):
@@ -49,31 +47,15 @@ def test_samples_that_a_release_has_removed_are_sent_again(group, pharos, tmp_pa
     assert count(server) == 18 * 60
 
 
-def test_downsampled_blocks_wait_for_protocol_version_9(group, pharos, tmp_path):  # noqa: F811
-    write_block(tmp_path, scraped(18), (at(0), at(18)), {}, HOUR)
-    server = group.pharos(os.environ["PHAROS_RELEASED"], *FLAGS).ready()
-    done = run(pharos, "import", tmp_path, f"--url={url(server)}")
-    if metric(server, "pharos_cluster_protocol_version") < 9:
-        assert done.returncode == 1 and "upgrade all nodes" in done.stdout
-    else:
-        assert done.returncode == 0, done
-    upgrade(server, pharos)
-    eventually("the new protocol version is in effect", lambda: imported(pharos, server, tmp_path)[0] == 0, 30)
-    assert count(server) == 18 * 60
-
-
 def test_native_histograms_that_a_release_has_skipped_are_added(group, pharos):  # noqa: F811
     released = os.environ["PHAROS_RELEASED"]
     server = group.pharos(released, *FLAGS, "--storage.retention.resolution-1h=100y").ready()
     # No series is reset by then, so this version leaves nothing out, and must not rely on the progress of the release.
     arguments = [KEPT_BLOCK, f"--url={url(server)}", f"--until={old_history.at(48) // 1000}"]
     run(released, "import", *arguments)
-    if metric(server, "pharos_cluster_protocol_version") < 10:
-        refused = run(pharos, "import", *arguments)
-        assert refused.returncode == 1 and "all nodes" in refused.stdout + refused.stderr, refused
 
     upgrade(server, pharos)
-    eventually("the new protocol version is in effect", lambda: run(pharos, "import", *arguments).returncode == 0, 30)
+    output(pharos, "import", *arguments)
     counts, _ = old_history.graph(server, "count_over_time(steady[1h])", 1, 48, HOUR)
     assert counts and list(counts.values()) == [60] * 48
 
@@ -106,11 +88,12 @@ def test_what_a_release_has_mixed_up_is_named_for_deletion(group, pharos, tmp_pa
     server = group.pharos(os.environ["PHAROS_RELEASED"], *FLAGS).ready()
     output(os.environ["PHAROS_RELEASED"], "import", tmp_path, f"--url={url(server)}", *before)
     upgrade(server, pharos)
-    wrong = stored(server, "m")
-    for _ in range(2):
-        code, result = report(pharos, server, tmp_path, *after)
-        assert code == 1 and stored(server, "m") == wrong
-    (command,) = result["delete_first"]
-    output(pharos, *shlex.split(command)[1:], f"--url={url(server)}", "--yes")
+    # Only releases up to 0.2.0 mix up the first two cases.
+    if (wrong := stored(server, "m")) != expected:
+        for _ in range(2):
+            code, result = report(pharos, server, tmp_path, *after)
+            assert code == 1 and stored(server, "m") == wrong
+        (command,) = result["delete_first"]
+        output(pharos, *shlex.split(command)[1:], f"--url={url(server)}", "--yes")
     assert report(pharos, server, tmp_path, *after)[0] == 0
     assert stored(server, "m") == expected

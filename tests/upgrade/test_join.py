@@ -3,26 +3,17 @@
 import os
 
 from conftest import group, pharos  # noqa: F401
-from samples import metric, output, url
+from samples import metric
 from servers import eventually, free_port
-from test_retention import NAME, SERIES, fill, keeping, kept_after_passes, members, problems, start
+from test_retention import NAME, SERIES, fill, keeping, kept_after_passes, members, start
 
 
 def test_a_node_that_joins_with_a_shorter_retention_deletes_nothing(group, pharos):  # noqa: F811
-    """The older node does not say what it keeps, so the new one must not go by its own 15 days."""
     old, peers = members(group, os.environ["PHAROS_RELEASED"], keeping("1y"))
     fill(old)
     new = start(group, pharos, keeping("15d"), NAME, f"--cluster.listen-address=127.0.0.1:{free_port()}", f"--cluster.join={peers[0]}").ready()
-
-    def status():
-        return new.data("/api/v1/status/cluster")
-
     eventually("the new node leads a partition with old samples", lambda: metric(new, "prometheus_tsdb_blocks_loaded") > 0, 60)
     assert kept_after_passes(new) == SERIES
-    if any(node["protocol"] < 8 for node in status()["nodes"]):
-        eventually("the change is announced", lambda: "waits for the nodes that have not reported their retention" in problems(new), 30)
-        assert len(status()["retention"]["unreported"]) == 1
-        assert "delete by their own settings" in output(pharos, "cluster", "retention", "status", f"--url={url(new)}")
 
 
 def test_a_node_that_joins_before_any_data_is_old_deletes_nothing_later(group, pharos):  # noqa: F811

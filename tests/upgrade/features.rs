@@ -1,12 +1,9 @@
-//! The features of protocol version 7. They must wait until no node of an older version is left.
+//! The features that are used during and after the upgrade.
 
 use serde_json::{Value, json};
 
 use crate::harness::{Node, WRITE_HEADERS, binary, eventually, eventually_within, now_ms, send, write_request};
 
-pub(crate) const PROTOCOL: u64 = 7;
-/// The flags that releases of older versions do not know.
-pub(crate) const FLAGS: [&str; 1] = ["--web.enable-mimir-api"];
 const LIMITS: [&str; 9] = [
     "ingestion_rate: 1000000",
     "ingestion_tenant_shard_size: 1",
@@ -37,20 +34,7 @@ fn upload_rules(node: &Node) -> (u16, String) {
     request(node, "POST /mimir/prometheus/config/v1/rules/team", ("x-scope-orgid", "team-b"), GROUP)
 }
 
-/// Uploads a group of another tenant to a release that has no evaluation delay, or replaces it later.
-pub(crate) fn upload_undelayed_rules(node: &Node) {
-    let upload = || request(node, "POST /mimir/prometheus/config/v1/rules/team", ("x-scope-orgid", "team-c"), GROUP);
-    eventually("the group is accepted", || upload().0 == 202);
-}
-
-/// Checks that the group of [`upload_undelayed_rules`] still runs at the present. A delayed one records only old samples.
-pub(crate) fn assert_timing_is_kept(node: &Node) {
-    upload_undelayed_rules(node);
-    let path = format!("query?query=time()-(timestamp(recorded)%3E{})%3C30", now_ms() / 1000 + 1);
-    eventually("the group records a recent sample", || get(node, "team-c", &path)["data"]["result"][0].is_object());
-}
-
-fn write_with_new_id(node: &Node) -> (u16, String) {
+fn write_as_tenant(node: &Node) -> (u16, String) {
     let headers = [&WRITE_HEADERS[..], &[("x-scope-orgid", "team.a")]].concat();
     node.post("/api/v1/write", &headers, &write_request(&[(&[("__name__", "written")], &[(now_ms(), 7.0)])]))
 }
@@ -77,31 +61,15 @@ fn auth_document() -> (String, String) {
     (json!({"identities": [identity]}).to_string(), format!("Bearer {}", token.trim()))
 }
 
-/// Checks an upgraded node of a cluster that still has a node of an older protocol version.
-pub(crate) fn assert_refused(node: &Node) {
-    let limits = LIMITS.map(|key| push(node, "limits.yml", &format!("default: {{{key}}}")));
-    let others = [push(node, "auth.yml", &auth_document().0), upload_rules(node), write_with_new_id(node), grow(node)];
-    let of_tenants = [
-        ("POST /mimir/api/v1/alerts", "team-b", "alertmanager_config: '{route: {receiver: r}, receivers: [name: r]}'"),
-        ("POST /compactor/delete_tenant", "team-b", ""),
-        ("GET /api/v1/query?query=up", "team-a|team-b", ""),
-        ("GET /api/v1/cardinality/label_names", "team-b", ""),
-    ];
-    let of_tenants = of_tenants.map(|(line, tenant, body)| request(node, line, ("x-scope-orgid", tenant), body));
-    for (at, (status, body)) in limits.into_iter().chain(others).chain(of_tenants).enumerate() {
-        assert!(matches!(status, 400 | 503) && body.contains("all nodes"), "request {at}: {status} {body}");
-    }
-}
-
 /// Uses the features that leave the cluster open to other clients.
 pub(crate) fn assert_tenants_work(nodes: &[Node]) {
     let limits = format!("default: {{{}}}", LIMITS.join(", "));
-    eventually("the new keys are accepted", || push(&nodes[0], "limits.yml", &limits).0 == 200);
+    eventually("the limits are accepted", || push(&nodes[0], "limits.yml", &limits).0 == 200);
     for node in nodes {
         node.wait_for_log("using the limits");
     }
     assert_eq!(upload_rules(&nodes[1]).0, 202);
-    assert_eq!(write_with_new_id(&nodes[2]), (204, String::new()));
+    assert_eq!(write_as_tenant(&nodes[2]), (204, String::new()));
     for node in nodes {
         for (tenant, path) in [("team.a", "query?query=written"), ("team-b", "query?query=recorded")] {
             eventually(path, || get(node, tenant, path)["data"]["result"][0]["value"][1] == "7");

@@ -11,7 +11,6 @@ use datafusion::execution::TaskContext;
 use datafusion_distributed::{MaybeEncoded, SetPlanRequest};
 use datafusion_proto::bytes::physical_plan_to_bytes_with_extension_codec;
 use futures::stream::BoxStream;
-use http::HeaderMap;
 use pharos_model::Feature;
 
 use super::bundle::{Bundle, BundleResponse};
@@ -47,7 +46,6 @@ pub trait Channels: fmt::Debug + Send + Sync {
 
 /// A fragment as `datafusion-distributed` has prepared it for one worker.
 pub struct PlannedFragment {
-    pub(super) headers: HeaderMap,
     pub(super) request: SetPlanRequest,
     pub(super) task: Arc<TaskContext>,
 }

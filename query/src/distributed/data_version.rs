@@ -8,12 +8,12 @@
 use std::sync::{Arc, OnceLock};
 
 use futures::future::try_join_all;
-use pharos_model::{Feature, TenantId, TimeRange, TimestampMs};
+use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 use super::channel::Channels;
 use super::prepare::{Probes, prepare};
 use super::tracking::{Changes, Tracking, WorkerRevision};
-use super::worker_request::{WorkerRequest, WorkerResponse, call, unexpected_response};
+use super::worker_request::unexpected_response;
 use crate::error::QueryError;
 use crate::exec::{Probe, QueryContext};
 use crate::placement::{WorkerId, WorkerUnits};
@@ -136,14 +136,8 @@ async fn track_on_worker(
     tracking: Tracking,
     probes: Vec<Probe>,
 ) -> Result<(Changes, Vec<Probe>), QueryError> {
-    if channels.supports(Feature::SingleRequestFragments) {
-        let (changes, empty) = prepare(channels, worker.clone(), query, Some(tracking), probes).await?;
-        return Ok((changes.ok_or_else(|| unexpected_response(worker))?, empty));
-    }
-    match call(channels, worker, &WorkerRequest::TrackChanges(tracking)).await? {
-        WorkerResponse::Changes(changes) => Ok((changes, Vec::new())),
-        _ => Err(unexpected_response(worker)),
-    }
+    let (changes, empty) = prepare(channels, worker.clone(), query, Some(tracking), probes).await?;
+    Ok((changes.ok_or_else(|| unexpected_response(worker))?, empty))
 }
 
 /// Returns each worker's revision in the earlier version `since`, or `None` for a worker that did not read the same

@@ -55,7 +55,7 @@ mod tests {
     use crate::error::QueryError;
     use crate::exec::QueryReport;
     use crate::exec::operator_exec::OperatorExec;
-    use crate::exec::{OperatorStats, OperatorTotals};
+    use crate::exec::{OperatorStats, OperatorTotals, ReadId};
     use crate::functions::{FunctionAnnotation, Severity};
     use crate::read_unit::tests::unit;
     use crate::source::{Revision, SelectRequest, TrackedRange};
@@ -118,12 +118,15 @@ mod tests {
             start_timestamps: true,
             downsampling: None,
         };
-        let changes_since = WorkerRequest::TrackChanges(Tracking { tracked, since: Some(worker_revision.clone()) });
+        let tracking = Some(Tracking { tracked, since: Some(worker_revision.clone()) });
+        let read = ReadId { high: 1, low: 2 };
+        let prepare = WorkerRequest::Prepare { read, layout_epoch: 3, tracking, probes: Vec::new() };
         let estimate = WorkerRequest::Estimate { request, units: vec![unit(3)] };
-        found.extend([changes_since, estimate].iter().map(|request| tagged(2, worker_request::encode(request))));
-        let changes = WorkerResponse::Changes(Changes { worker_revision, changed: vec![TimeRange::ALL] });
+        found.extend([prepare, estimate].iter().map(|request| tagged(2, worker_request::encode(request))));
+        let changes = Some(Changes { worker_revision, changed: vec![TimeRange::ALL] });
+        let prepared = WorkerResponse::Prepared { changes, are_empty: vec![true, false] };
         let estimated = WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 });
-        found.extend([changes, estimated].iter().map(|response| tagged(3, worker_request::encode(response))));
+        found.extend([prepared, estimated].iter().map(|response| tagged(3, worker_request::encode(response))));
 
         let histogram = FloatHistogram { counter_reset_hint: CounterResetHint::Gauge, ..FloatHistogram::default() };
         let series = Series {

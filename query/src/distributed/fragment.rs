@@ -1,11 +1,11 @@
 //! The root node of a fragment, the part of a plan that a worker runs, and the query settings that are sent with it.
 //!
-//! On the coordinator, the root is a passive plan node. On the worker, it creates the query context and ends every
+//! On the coordinator, the root is a passive plan node. On the worker, it creates the query context and ends the
 //! stream of rows with a trailer ([`super::trailer`]). Errors are sent as trailers too, so the data that crosses the
 //! boundary does not depend on the transport.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ use crate::resolution::Resolution;
 use crate::source::SeriesSource;
 use crate::wire::{WireFormat, wire_struct};
 
-/// Number of batches that a partition produces ahead of its consumer.
+/// Number of batches that a fragment produces ahead of its consumer.
 const BATCHES_AHEAD: usize = 1;
 
 /// The query settings that are sent to a worker.
@@ -62,7 +62,7 @@ wire_struct!(Settings {
     measures,
 });
 
-/// A worker's local resources. It is stored as an extension in the worker's DataFusion session.
+/// A worker's local resources.
 pub struct WorkerContext {
     pub source: Arc<dyn SeriesSource>,
     pub clock: Arc<dyn Clock>,
@@ -124,7 +124,7 @@ pub(super) struct FragmentExec {
     running: OnceLock<Arc<Running>>,
 }
 
-/// State shared by the partitions of a running fragment.
+/// The state of a running fragment.
 #[derive(Debug)]
 struct Running {
     worker_context: Arc<WorkerContext>,
@@ -132,19 +132,17 @@ struct Running {
     /// The plan whose operator statistics are reported at the end, if they were requested.
     measured: Option<Arc<dyn ExecutionPlan>>,
     task: Arc<TaskContext>,
-    /// The number of partitions that have not finished.
-    open: AtomicUsize,
 }
 
-/// A running partition of a fragment.
-struct Partition {
+/// The producer's end of a fragment's output.
+struct Producer {
     running: Arc<Running>,
     rows: Option<RowStream>,
     steps: usize,
     has_ended: Arc<AtomicBool>,
 }
 
-/// The consumer's end of one output stream of a plan fragment. Dropping it before the end of the rows cancels the
+/// The consumer's end of a fragment's output. Dropping it before the end of the rows cancels the
 /// fragment, because its result is no longer needed.
 struct ConsumerGuard {
     running: Arc<Running>,
@@ -181,17 +179,27 @@ impl FragmentExec {
     }
 
     /// Returns whether the fragment is known to read little from a view of the worker's series.
-    pub(super) async fn is_small(&self, view: Arc<dyn SeriesSource>, task: &TaskContext) -> Result<bool> {
-        let running = self.running(task, Some(view))?;
+    pub(super) async fn is_small(
+        &self,
+        view: Arc<dyn SeriesSource>,
+        worker_context: &Arc<WorkerContext>,
+        task: &TaskContext,
+    ) -> Result<bool> {
+        let running = self.running(view, worker_context, task)?;
         is_small_fragment(&self.input, &running.query).await
     }
 
     /// Runs the whole fragment on a view of the worker's series.
-    pub(super) fn run_on(&self, view: Arc<dyn SeriesSource>, task: &TaskContext) -> Result<SendableRecordBatchStream> {
+    pub(super) fn run_on(
+        &self,
+        view: Arc<dyn SeriesSource>,
+        worker_context: &Arc<WorkerContext>,
+        task: &TaskContext,
+    ) -> Result<SendableRecordBatchStream> {
         if self.input.output_partitioning().partition_count() != 1 {
             return internal_err!("invalid plan: a fragment has several outputs");
         }
-        let running = self.running(task, Some(view))?;
+        let running = self.running(view, worker_context, task)?;
         let input = Arc::clone(&self.input);
         let shared = Arc::clone(&running);
         let started = async move { rows(&fit_fragment(input, &shared.query).await?, 0, &shared.task, &shared.query) };
@@ -204,13 +212,13 @@ impl FragmentExec {
             .ok_or_else(|| fail(QueryError::Internal("the plan fragment does not produce series rows".into())))?;
         let has_ended = Arc::new(AtomicBool::new(false));
         let rows = Some(rows.fuse().boxed());
-        let mut partition = Partition { running: Arc::clone(&running), rows, steps, has_ended: Arc::clone(&has_ended) };
+        let mut producer = Producer { running: Arc::clone(&running), rows, steps, has_ended: Arc::clone(&has_ended) };
 
         // Produce batches on a separate task, so that the consumer stays free to notice cancellation.
         let mut made = RecordBatchReceiverStream::builder(self.schema(), BATCHES_AHEAD);
         let sender = made.tx();
         made.spawn(async move {
-            while let Some(record) = partition.next().await? {
+            while let Some(record) = producer.next().await? {
                 if sender.send(Ok(record)).await.is_err() {
                     break;
                 }
@@ -225,19 +233,18 @@ impl FragmentExec {
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), records)))
     }
 
-    fn running(&self, task: &TaskContext, view: Option<Arc<dyn SeriesSource>>) -> Result<Arc<Running>> {
+    fn running(
+        &self,
+        view: Arc<dyn SeriesSource>,
+        worker_context: &Arc<WorkerContext>,
+        task: &TaskContext,
+    ) -> Result<Arc<Running>> {
         if let Some(running) = self.running.get() {
             return Ok(Arc::clone(running));
         }
 
-        let worker_context = task.session_config().get_extension::<WorkerContext>();
-        let worker_context =
-            worker_context.ok_or_else(|| internal_datafusion_err!("a fragment runs outside of a worker"))?;
-
-        let mut query = self.settings.context(&worker_context)?;
-        if let Some(view) = view {
-            query.source = view;
-        }
+        let mut query = self.settings.context(worker_context)?;
+        query.source = view;
         query.is_fragment = true;
         query.resolution = self.resolution;
         query.layout_epoch = self.layout_epoch;
@@ -247,14 +254,13 @@ impl FragmentExec {
 
         let query = Arc::new(query);
         let task = Arc::new(query_task(task.session_config(), &task.runtime_env(), Arc::clone(&query)));
-        let open = AtomicUsize::new(self.input.output_partitioning().partition_count());
         let measured = self.settings.measures.then(|| Arc::clone(&self.input));
-        let running = || Arc::new(Running { worker_context, query, measured, task, open });
+        let running = || Arc::new(Running { worker_context: Arc::clone(worker_context), query, measured, task });
         Ok(Arc::clone(self.running.get_or_init(running)))
     }
 }
 
-impl Partition {
+impl Producer {
     /// Returns the next batch to send. After the last rows it returns the trailer, which reports the outcome, and then
     /// `None`.
     async fn next(&mut self) -> Result<Option<RecordBatch>> {
@@ -279,12 +285,11 @@ impl Partition {
 }
 
 impl Running {
-    /// Returns the trailer of an output stream that has finished. The last stream to finish carries the annotations and
-    /// statistics of the whole fragment, and the others send an empty report.
+    /// Returns the trailer of a fragment that has finished, with its annotations and statistics.
     fn success(&self) -> StreamTrailer {
         let query = &self.query;
-        let is_last = self.open.fetch_sub(1, Ordering::AcqRel) == 1;
-        let (report, reused) = if is_last { (self.report(), query.reused.get()) } else { Default::default() };
+        let report = self.report();
+        let reused = query.reused.get();
         let resolution_ms = query.coarsest_ms();
         let fetched = query.fetch_counter.is_limited().then(|| query.fetch_counter.take_unreported());
 
@@ -361,10 +366,8 @@ impl ExecutionPlan for FragmentExec {
         }
     }
 
-    fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let running = self.running(&task, None)?;
-        let started = std::future::ready(rows(&self.input, partition, &running.task, &running.query));
-        self.with_trailer(started.try_flatten_stream().boxed(), running)
+    fn execute(&self, _partition: usize, _task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        internal_err!("a fragment runs outside of a worker")
     }
 }
 

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use datafusion::logical_expr::LogicalPlan;
 use futures::future::try_join_all;
-use pharos_model::Feature;
 use prometheus::IntCounter;
 
 use super::boundary::leaves;
@@ -49,7 +48,7 @@ pub(crate) async fn find_empty_reads(
     query: &QueryContext,
     limited: &IntCounter,
 ) -> Result<(), QueryError> {
-    if query.empty_reads.get().is_some() || !channels.supports(Feature::SingleRequestFragments) {
+    if query.empty_reads.get().is_some() {
         return Ok(());
     }
     let probes = probes_of(plan, query, limited);

@@ -2,7 +2,7 @@
 //!
 //! One `Request` opens each stream from a worker to the coordinator. A *run* stream carries the batches of a fragment in
 //! Arrow's IPC stream format, split into compressed frames. A *scan* stream carries the rows of a SQL table, and a
-//! *bundle* stream those of several small fragments. `two_requests` runs fragments as the protocol versions before 9 do.
+//! *bundle* stream those of several small fragments.
 //!
 //! A transport delivers the bytes in order. It may split and merge chunks, and may omit empty ones.
 //!
@@ -13,14 +13,12 @@ mod message;
 #[cfg(test)]
 mod released_tests;
 mod table;
-mod two_requests;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use datafusion::common::Result;
 use futures::StreamExt;
-use pharos_model::Feature;
 
 use self::message::Request;
 pub(crate) use self::table::scan_on_worker;
@@ -43,9 +41,6 @@ pub struct Remote(pub Arc<dyn Transport>);
 impl Channels for Remote {
     async fn run(&self, worker: &WorkerId, fragment: PlannedFragment) -> Result<FragmentBatches> {
         let priority = QueryContext::of(&fragment.task)?.priority;
-        if !self.supports(Feature::SingleRequestFragments) {
-            return two_requests::run(&*self.0, worker, priority, fragment).await;
-        }
         let request = Request::Run(fragment.into_request()?);
         let pieces = self.0.stream(worker, priority, request.to_bytes()).await.map_err(transport_error)?;
         Ok(frames::read(pieces, Framing::Compressed).boxed())
@@ -73,8 +68,7 @@ impl Worker {
         self.start(Request::from_bytes(request).map_err(|error| error.to_string())?).await
     }
 
-    /// Like [`Self::serve`], for a request that is not of a rule. The requests of protocol versions before 9 are always
-    /// served, because they do not say that.
+    /// Like [`Self::serve`], for a request that is not of a rule. Scans of SQL tables are always served.
     pub async fn serve_unless_overloaded(&self, request: &[u8]) -> Result<ByteStream, String> {
         let request = Request::from_bytes(request).map_err(|error| error.to_string())?;
         let read = match request {
@@ -82,7 +76,7 @@ impl Worker {
             Request::Bundle(bundle) => {
                 return bundles::write(self.run_bundle(bundle, Some(&self.throttle)).await).await;
             }
-            _ => return self.start(request).await,
+            Request::Scan(_) => return self.start(request).await,
         };
         let running = self.throttle.admit(read).ok_or_else(|| QueryError::Overloaded(Shed::OnWorker).to_string())?;
         Ok(self.start(request).await?.map(move |piece| (piece, &running).0).boxed())
@@ -94,8 +88,6 @@ impl Worker {
                 self.run(&request).map(|batches| frames::write(batches, Framing::Compressed).boxed())
             }
             Request::Bundle(bundle) => return bundles::write(self.run_bundle(bundle, None).await).await,
-            Request::Plan(request) => self.take_plan(request).await,
-            Request::Task(request) => self.run_task(request).await,
             Request::Scan(request) => self.scan_table(request),
         };
         served.map_err(|error| error.to_string())

@@ -39,7 +39,7 @@ impl ChannelResolver for Resolver {
 /// The plans of one query that have not been sent yet. They are an extension of its session.
 #[derive(Default)]
 pub(crate) struct HeldPlans {
-    plans: Mutex<HashMap<TaskKey, (HeaderMap, SetPlanRequest)>>,
+    plans: Mutex<HashMap<TaskKey, SetPlanRequest>>,
     added: Notify,
 }
 
@@ -50,7 +50,7 @@ impl HeldPlans {
     }
 
     /// Waits for a plan, because the library hands it over on another task.
-    async fn take(&self, key: TaskKey) -> (HeaderMap, SetPlanRequest) {
+    async fn take(&self, key: TaskKey) -> SetPlanRequest {
         loop {
             let added = self.added.notified();
             if let Some(plan) = self.plans.lock().remove(&key) {
@@ -70,14 +70,14 @@ struct LazyChannel {
 impl WorkerChannel for LazyChannel {
     async fn coordinator_channel(
         &mut self,
-        headers: HeaderMap,
+        _headers: HeaderMap,
         request: SetPlanRequest,
         _messages: BoxStream<'static, CoordinatorToWorkerMsg>,
         _metrics: ExecutionPlanMetricsSet,
         task: &Arc<TaskContext>,
     ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
         let held = HeldPlans::of(task)?;
-        held.plans.lock().insert(request.task_key, (headers, request));
+        held.plans.lock().insert(request.task_key, request);
         held.added.notify_waiters();
         Ok(stream::empty().boxed())
     }
@@ -89,7 +89,7 @@ impl WorkerChannel for LazyChannel {
         _metrics: ExecutionPlanMetricsSet,
         task: &Arc<TaskContext>,
     ) -> Result<Vec<FragmentBatches>> {
-        let (headers, request) = HeldPlans::of(task)?.take(rows.task_key).await;
+        let request = HeldPlans::of(task)?.take(rows.task_key).await;
         let has_one_output = rows.target_partition_end == 1 && matches!(rows.producer_head, ProducerHead::None);
         if !has_one_output || !request.work_unit_feed_declarations.is_empty() {
             return exec_err!("a plan fragment must have one output, and no input from the coordinator");
@@ -97,7 +97,7 @@ impl WorkerChannel for LazyChannel {
         // The query's own errors arrive in the trailer, so any other error comes from the worker or the transport.
         let worker = self.worker.clone();
         let lost = move |error: DataFusionError| fail(error_of(&worker, &error));
-        let fragment = PlannedFragment { headers, request, task: Arc::clone(task) };
+        let fragment = PlannedFragment { request, task: Arc::clone(task) };
         let batches = self.channels.run(&self.worker, fragment).await.map_err(&lost)?;
         Ok(vec![batches.map_err(lost).boxed()])
     }

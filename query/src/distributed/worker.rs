@@ -5,7 +5,6 @@ mod bundles;
 use std::sync::Arc;
 
 use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder, TaskContext};
-use datafusion_distributed::{DistributedExt, WorkerQueryContext};
 use datafusion_proto::bytes::physical_plan_from_bytes_with_extension_codec;
 use futures::future::try_join_all;
 use pharos_memory::MemoryBudget;
@@ -28,8 +27,6 @@ use crate::source::{ChangesSince, ReadUnit, SeriesSource, estimate};
 /// A worker that runs plan fragments over the partitions that its node holds. Cheap to clone.
 #[derive(Clone)]
 pub struct Worker {
-    /// Holds the plans of coordinators that send a fragment in two requests.
-    pub(super) inner: datafusion_distributed::Worker,
     pub(super) worker_context: Arc<WorkerContext>,
     /// The context from which each fragment derives its own.
     task: Opaque<Arc<TaskContext>>,
@@ -55,26 +52,9 @@ impl Worker {
     /// Creates a worker over the series of a node. The limits of each query arrive with its plan. `incarnation` must be
     /// different for each start of the process, because tracked changes to samples do not survive a restart.
     pub fn at(worker_context: WorkerContext, incarnation: u64) -> Self {
-        let worker_context = Arc::new(worker_context);
-        let of_sessions = Arc::clone(&worker_context);
-
-        // Build the base state once, because every fragment of every query needs a session.
-        let base = bare_state();
-        let task = TaskContext::from(&base)
-            .with_session_config(base.config().clone().with_extension(Arc::clone(&worker_context)));
-
-        let session = move |mut query: WorkerQueryContext| {
-            let mut state = base.clone();
-            let config = query.builder.config().take().unwrap_or_default();
-            *state.config_mut() =
-                config.with_extension(Arc::clone(&of_sessions)).with_distributed_user_codec(PlanCodec);
-            std::future::ready(Ok(state))
-        };
-
         Self {
-            inner: datafusion_distributed::Worker::from_session_builder(session),
-            worker_context,
-            task: Opaque::new(Arc::new(task)),
+            worker_context: Arc::new(worker_context),
+            task: Opaque::new(Arc::new(TaskContext::from(&bare_state()))),
             reads: Arc::default(),
             throttle: WorkerThrottle::new(),
             incarnation,
@@ -94,7 +74,8 @@ impl Worker {
     /// Starts a fragment. Dropping the stream cancels it.
     pub(super) fn run(&self, request: &RunRequest) -> datafusion::common::Result<SendableRecordBatchStream> {
         let plan = physical_plan_from_bytes_with_extension_codec(&request.plan, &self.task, &PlanCodec)?;
-        FragmentExec::of(&plan)?.run_on(self.reads.view(request.read, &self.worker_context.source), &self.task)
+        let view = self.reads.view(request.read, &self.worker_context.source);
+        FragmentExec::of(&plan)?.run_on(view, &self.worker_context, &self.task)
     }
 
     /// Returns whether [`Self::respond`] needs less time for a request than a handoff to the query threads would take.
@@ -117,9 +98,6 @@ impl Worker {
     async fn execute(&self, request: WorkerRequest) -> Result<WorkerResponse, QueryError> {
         let source = &self.worker_context.source;
         match request {
-            WorkerRequest::TrackChanges(tracking) => {
-                self.track_changes(&**source, tracking).await.map(WorkerResponse::Changes)
-            }
             WorkerRequest::Prepare { read, layout_epoch, tracking, probes } => {
                 let view = self.reads.view(read, source);
                 let (changes, are_empty) = self.prepare(&*view, layout_epoch, tracking, &probes).await?;

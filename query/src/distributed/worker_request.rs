@@ -20,8 +20,6 @@ pub(super) const PREPARE_PREFIX: [u8; 2] = [VERSION, 2];
 
 #[derive(Clone, Debug)]
 pub(super) enum WorkerRequest {
-    /// Only protocol versions before 9 send this.
-    TrackChanges(Tracking),
     /// Estimates the cost of reading from the given units.
     Estimate { request: SelectRequest, units: Vec<ReadUnit> },
     /// Gets the read indexes of a read, tracks changes, and finds the probes that select nothing.
@@ -30,19 +28,17 @@ pub(super) enum WorkerRequest {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum WorkerResponse {
-    Changes(Changes),
     Estimated(Estimate),
     Failed(Failure),
     Prepared { changes: Option<Changes>, are_empty: Vec<bool> },
 }
 
+// Tag 0 of both is retired.
 wire_enum!(WorkerRequest {
-    0 = TrackChanges(tracking),
     1 = Estimate { request, units },
     2 = Prepare { read, layout_epoch, tracking, probes },
 });
 wire_enum!(WorkerResponse {
-    0 = Changes(changes),
     1 = Estimated(estimate),
     2 = Failed(failure),
     3 = Prepared { changes, are_empty },
@@ -166,7 +162,12 @@ mod tests {
             downsampling: None,
         };
         vec![
-            WorkerRequest::TrackChanges(Tracking { tracked: tracked.clone(), since: None }),
+            WorkerRequest::Prepare {
+                read: ReadId { high: 1, low: 2 },
+                layout_epoch: 0,
+                tracking: Some(Tracking { tracked: tracked.clone(), since: None }),
+                probes: Vec::new(),
+            },
             WorkerRequest::Prepare {
                 read: ReadId { high: 1, low: 2 },
                 layout_epoch: 3,
@@ -194,8 +195,9 @@ mod tests {
     #[test]
     fn responses_round_trip() {
         let worker_revision = WorkerRevision { incarnation: 3, revision: Revision::Whole(9) };
+        let changes = Changes { worker_revision, changed: vec![TimeRange::ALL, TimeRange::new(-1, 5)] };
         for response in [
-            WorkerResponse::Changes(Changes { worker_revision, changed: vec![TimeRange::ALL, TimeRange::new(-1, 5)] }),
+            WorkerResponse::Prepared { changes: Some(changes), are_empty: Vec::new() },
             WorkerResponse::Prepared { changes: None, are_empty: vec![true, false] },
             WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 }),
             WorkerResponse::Failed(Failure::Execution("no".into())),

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use datafusion_distributed::ExecuteTaskRequest;
 use futures::{TryStreamExt, future, stream};
 use parking_lot::Mutex;
 use pharos_model::clock::ManualClock;
@@ -26,11 +25,7 @@ use crate::value::Value;
 
 /// One recording for each version whose messages differ from those of earlier versions, with a protocol version
 /// that has them.
-const RECORDINGS: &[(u32, &[u8])] = &[
-    (8, include_bytes!("../../../testdata/wire/1.snappy")),
-    (9, include_bytes!("../../../testdata/wire/9.snappy")),
-    (10, include_bytes!("../../../testdata/wire/10.snappy")),
-];
+const RECORDINGS: &[(u32, &[u8])] = &[(10, include_bytes!("../../../testdata/wire/10.snappy"))];
 /// Environment variable that names a file to record this version's messages to.
 const KEEP: &str = "PHAROS_KEEP_WIRE";
 
@@ -112,22 +107,12 @@ fn alone(text: &str) -> Value {
 /// The part of a request that is the same in every run of a query, regardless of its IDs.
 #[derive(Debug, PartialEq)]
 enum Purpose {
-    Plan { stage: usize, task: usize },
-    Task { stage: usize, task: usize, partition: usize },
     Run { plan: Vec<u8> },
     Bundle { bytes: Vec<u8> },
 }
 
 fn purpose(request: &[u8]) -> Purpose {
     match Request::from_bytes(request).unwrap() {
-        Request::Plan(plan) => {
-            let key = plan.into_parts().unwrap().1.task_key;
-            Purpose::Plan { stage: key.stage_id, task: key.task_number }
-        }
-        Request::Task(task) => {
-            let ExecuteTaskRequest { task_key: key, target_partition_start: partition, .. } = task.into();
-            Purpose::Task { stage: key.stage_id, task: key.task_number, partition }
-        }
         Request::Run(run) => Purpose::Run { plan: run.plan.to_vec() },
         Request::Bundle(bundle) => {
             Purpose::Bundle { bytes: Bundle { read: ReadId { high: 0, low: 0 }, ..bundle }.to_bytes() }
@@ -184,13 +169,7 @@ impl Transport for Recording {
         let streams = self.instead.iter().filter(|(request, _)| Request::from_bytes(request).is_ok());
         let recorded = streams.map(|(request, _)| request).find(|request| purpose(request) == at);
         let request = recorded.cloned().unwrap_or(request);
-        let mut pieces = self.workers[worker].serve(&request).await?;
-        if matches!(at, Purpose::Plan { .. }) {
-            // A plan stream stays open as long as the query runs.
-            let taken = pieces.try_next().await?.unwrap();
-            self.exchanges.lock().push((request, taken.to_vec()));
-            return Ok(stream::once(future::ready(Ok(taken))).chain(pieces).boxed());
-        }
+        let pieces = self.workers[worker].serve(&request).await?;
         let whole = pieces.try_collect::<Vec<_>>().await?.concat();
         self.exchanges.lock().push((request, whole.clone()));
         Ok(stream::once(future::ready(Ok(whole.into()))).boxed())
@@ -219,18 +198,10 @@ impl Transport for Replaying {
     async fn stream(&self, _: &WorkerId, _: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
         let at = purpose(&request);
         let mut streams = self.exchanges.iter().filter(|(request, _)| Request::from_bytes(request).is_ok());
-        let (recorded, response) =
+        let (_, response) =
             streams.find(|(request, _)| purpose(request) == at).expect("a part that was asked for before");
-        assert_eq!(plan_of(&request), plan_of(recorded), "the plan is written as it was");
-        let lasts = matches!(at, Purpose::Plan { .. }).then(stream::pending);
-        let response = stream::once(future::ready(Ok(response.clone().into())));
-        Ok(response.chain(stream::iter(lasts).flatten()).boxed())
+        Ok(stream::once(future::ready(Ok(response.clone().into()))).boxed())
     }
-}
-
-fn plan_of(request: &[u8]) -> Option<Vec<u8>> {
-    let Request::Plan(plan) = Request::from_bytes(request).unwrap() else { return None };
-    Some(plan.into_parts().unwrap().1.plan.encode(&Arc::default()).unwrap())
 }
 
 fn recorded() -> impl Iterator<Item = (u32, ReleasedExchanges)> {
@@ -242,7 +213,7 @@ fn recorded() -> impl Iterator<Item = (u32, ReleasedExchanges)> {
 /// Decodes a response and clears its revision, which is meaningless to another process.
 fn lasting(response: &[u8]) -> WorkerResponse {
     let mut response = decode(response).unwrap();
-    if let WorkerResponse::Changes(changes) | WorkerResponse::Prepared { changes: Some(changes), .. } = &mut response {
+    if let WorkerResponse::Prepared { changes: Some(changes), .. } = &mut response {
         changes.worker_revision.revision = Revision::Whole(0);
     }
     response

@@ -1,4 +1,4 @@
-//! Scans of SQL tables on workers. Added in protocol version 7.
+//! Scans of SQL tables on workers.
 //!
 //! Each batch of the response holds one encoded [`Message`]. The last one reports the outcome, so a stream that ends
 //! without it is a lost worker.

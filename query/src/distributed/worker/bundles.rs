@@ -72,11 +72,11 @@ impl Worker {
     ) -> Result<Option<Vec<RecordBatch>>> {
         let plan = physical_plan_from_bytes_with_extension_codec(plan, &self.task, &PlanCodec)?;
         let fragment = FragmentExec::of(&plan)?;
-        if !fragment.is_small(Arc::clone(&view), &self.task).await? {
+        if !fragment.is_small(Arc::clone(&view), &self.worker_context, &self.task).await? {
             return Ok(None);
         }
 
-        let mut stream = fragment.run_on(view, &self.task)?;
+        let mut stream = fragment.run_on(view, &self.worker_context, &self.task)?;
         let mut batches = Vec::new();
         let mut bytes = 0;
         while let Some(batch) = stream.try_next().await? {

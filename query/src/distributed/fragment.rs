@@ -105,7 +105,6 @@ impl Settings {
         let mut query = QueryContext::new(source, tenant, limits, clock, memory);
         query.type_and_unit_labels = self.type_and_unit_labels;
         query.use_start_timestamps = self.use_start_timestamps;
-        query.estimates = Feature::Estimates.is_in((worker_context.protocol)());
         if let Some(grid) = self.counted_grid {
             query.count_per_step(grid);
         }

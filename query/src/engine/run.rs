@@ -9,7 +9,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use pharos_memory::Account;
-use pharos_model::{Feature, ReadScope, TenantId};
+use pharos_model::{ReadScope, TenantId};
 use pharos_promql::{Expr, Span};
 
 use super::metrics::QueryPhase;
@@ -163,7 +163,6 @@ impl QueryRun<'_> {
         query.type_and_unit_labels = engine.options.type_and_unit_labels;
         query.use_start_timestamps = self.settings().use_start_timestamps;
         query.resolution = self.options.resolution;
-        query.estimates = engine.workers.as_ref().is_none_or(|workers| workers.channels.supports(Feature::Estimates));
         query.shared_scans = self.options.shared_scans.clone();
 
         let workers = engine.workers.as_ref().filter(|_| snapshot.is_some());

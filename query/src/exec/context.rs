@@ -73,8 +73,6 @@ pub struct QueryContext {
     pub layout_epoch: u64,
     /// The resolution of the data files to read.
     pub resolution: Resolution,
-    /// Whether the samples that downsampled files omit are estimated. That requires every worker to do so.
-    pub estimates: bool,
     /// The length of the time slices in which a range query is evaluated, or `None` for all steps together.
     pub slice_ms: Option<i64>,
     /// The assignment of partitions to workers for this query, or `None` if the whole query runs locally.
@@ -138,7 +136,6 @@ impl QueryContext {
             type_and_unit_labels: false,
             use_start_timestamps: false,
             resolution: Resolution::default(),
-            estimates: true,
             slice_ms: None,
             snapshot: None,
             concurrent_joins: None,

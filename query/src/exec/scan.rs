@@ -20,7 +20,6 @@ use super::select::{Selected, selections, threads};
 use super::{RowStream, inline};
 use crate::batch::RowBatch;
 use crate::plan::Op;
-use crate::resolution::accuracy::{Accuracy, accuracy_of};
 use crate::resolution::downsampling;
 use crate::source::SeriesBatch;
 
@@ -56,9 +55,6 @@ impl Scanner {
         let mut request = request_of(scan, &call.grid, &call.query.tenant);
         request.start_timestamps &= call.query.use_start_timestamps;
         request.downsampling = downsampling(scan, &call.grid, call.query.resolution, request.start_timestamps);
-        if !call.query.estimates && matches!(accuracy_of(&scan.read), Some((Accuracy::Rough, _))) {
-            request.downsampling = None;
-        }
         Ok(Self {
             evaluator: Evaluator::new(&call).await?,
             threads: threads(&call, &request)?,

@@ -56,7 +56,7 @@ pub(super) fn selections(
     let query = Arc::clone(&call.query);
     let span = call.span;
     let widening = match &*call.op {
-        Op::Scan(scan) => Widening::for_scan(scan, &call.grid, query.resolution, query.estimates),
+        Op::Scan(scan) => Widening::for_scan(scan, &call.grid, query.resolution),
         _ => None,
     };
     let projection = call.projection;

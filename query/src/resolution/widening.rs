@@ -13,32 +13,23 @@ use crate::functions::{Grid, RangeFunction};
 use crate::plan::{Read, Scan};
 use crate::source::{ResolutionRead, SelectRequest};
 
-/// What a scan needs beyond its range where it reads downsampled data.
+/// What a scan needs beyond its range where it reads downsampled data: all that an [estimate](super::estimate) or the
+/// [lookback](super::lookback) of an instant selector depends on.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Widening {
-    /// The samples next to the first and the last step, for the [lookback](super::lookback) of an instant selector.
-    Neighbors,
-    /// All that an [estimate](super::estimate) depends on.
-    Estimates {
-        /// Data up to this resolution gives the exact result as it is.
-        exact_up_to_ms: i64,
-        /// Whether the scan may get inexact data although the raw samples still exist.
-        is_approximate: bool,
-        /// Whether the function relates the samples of a range to each other.
-        is_difference: bool,
-    },
+pub(crate) struct Widening {
+    /// Data up to this resolution gives the exact result as it is.
+    exact_up_to_ms: i64,
+    /// Whether the scan may get inexact data although the raw samples still exist.
+    is_approximate: bool,
+    /// Whether the function relates the samples of a range to each other.
+    is_difference: bool,
 }
 
 impl Widening {
-    /// `estimates` is whether all nodes make estimates. Until they do, each reads what the oldest one does.
-    pub(crate) fn for_scan(scan: &Scan, grid: &Grid, wanted: Resolution, estimates: bool) -> Option<Self> {
+    pub(crate) fn for_scan(scan: &Scan, grid: &Grid, wanted: Resolution) -> Option<Self> {
         let function = if let Read::Range { call, .. } = &scan.read { Some(call.function) } else { None };
-        if !estimates {
-            return function.is_none().then_some(Self::Neighbors);
-        }
-
         let (accuracy, _) = accuracy_of(&scan.read)?;
-        Some(Self::Estimates {
+        Some(Self {
             exact_up_to_ms: aligned(scan, grid).next().filter(|_| accuracy == Accuracy::Exact).unwrap_or(0),
             is_approximate: matches!(wanted, Resolution::Step | Resolution::UpTo(_)),
             is_difference: accuracy == Accuracy::ExactByEnds || function == Some(RangeFunction::Irate),
@@ -48,9 +39,7 @@ impl Widening {
     /// Returns the request that replaces `request`, or `None` if the selection that it gave is enough.
     pub(crate) fn apply(self, request: &SelectRequest, read: ResolutionRead) -> Option<SelectRequest> {
         let downsampling = request.downsampling?;
-        let Self::Estimates { exact_up_to_ms, is_approximate, is_difference } = self else {
-            return read.is_past_raw.then(|| widened(request, read.coarsest_ms, downsampling));
-        };
+        let Self { exact_up_to_ms, is_approximate, is_difference } = self;
         if !(read.is_past_raw || is_approximate) || read.coarsest_ms <= exact_up_to_ms {
             return None;
         }

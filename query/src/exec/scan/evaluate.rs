@@ -33,7 +33,7 @@ pub(super) struct Evaluator {
     /// Whether the buckets of native histograms are dropped.
     totals_only: bool,
     builder: BatchBuilder,
-    estimator: Option<Estimator>,
+    estimator: Estimator,
     /// The caveats that the query has been warned of.
     warned: Caveats,
     /// The buffer that the source decodes a series into.
@@ -63,10 +63,7 @@ impl Evaluator {
             names: scan.names,
             totals_only: scan.totals_only,
             builder: BatchBuilder::new(call.grid.n),
-            estimator: call
-                .query
-                .estimates
-                .then(|| Estimator::for_scan(scan, &call.grid, condensing(&call.op, &call.grid))),
+            estimator: Estimator::for_scan(scan, &call.grid, condensing(&call.op, &call.grid)),
             warned: Caveats::default(),
             decoded: SampleColumns::default(),
             estimated: SampleColumns::default(),
@@ -124,11 +121,11 @@ impl Evaluator {
 
         let spans = series.downsampled(i);
         let has_omitted = !(samples.left_out.is_empty() && samples.histograms.left_out.is_empty());
-        if let Some(estimator) = self.estimator.as_ref().filter(|_| has_omitted && !spans.is_empty()) {
+        if has_omitted && !spans.is_empty() {
             let memory = self.estimates_memory.get_or_insert_with(|| query.reserve_result());
-            memory.try_resize(estimator.added_bytes_max(&samples))?;
+            memory.try_resize(self.estimator.added_bytes_max(&samples))?;
 
-            let caveats = estimator.fill(samples, spans, metric_name(labels), &mut self.estimated);
+            let caveats = self.estimator.fill(samples, spans, metric_name(labels), &mut self.estimated);
             warn_once(&self.call, caveats, &mut self.warned);
             samples = SeriesSamples::from(&self.estimated);
             let added = samples.weight().saturating_sub(held);

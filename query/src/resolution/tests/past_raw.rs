@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use pharos_memory::MemoryBudget;
-use pharos_model::Feature;
 use pharos_storage::record::StartTimestampMode;
 
 use super::*;
-use crate::distributed::{ByteStream, FixedPlacement, InProcess, Remote, Transport, Worker, WorkerContext, WorkerId};
-use crate::priority::Priority;
+use crate::distributed::{FixedPlacement, InProcess, Worker, WorkerId};
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -182,52 +179,4 @@ async fn estimates_follow_start_timestamps() {
     assert!(raw.iter().any(|(_, increase)| *increase > 200e6), "{raw:?}");
     keep_only(&store, HOUR_MS).await;
     assert_eq!(increases().await, raw);
-}
-
-const PROTOCOL_WITHOUT_ESTIMATES: u32 = Feature::Estimates.since() - 1;
-
-/// Reaches a worker in a cluster that still has a node of the previous release.
-#[derive(Debug)]
-struct MixedCluster(Worker);
-
-#[async_trait]
-impl Transport for MixedCluster {
-    fn protocol(&self) -> u32 {
-        PROTOCOL_WITHOUT_ESTIMATES
-    }
-
-    async fn call(&self, _: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
-        Ok(self.0.respond(&request).await)
-    }
-
-    async fn stream(&self, _: &WorkerId, _: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
-        self.0.serve(&request).await
-    }
-}
-
-#[tokio::test]
-async fn no_node_estimates_until_all_can() {
-    let store = Store::filled(fill_up, u64::MAX).await;
-    keep_only(&store, HOUR_MS).await;
-    let clock = Arc::new(SystemClock::default());
-    let context = WorkerContext {
-        source: store.source.clone(),
-        clock: clock.clone(),
-        memory: MemoryBudget::unlimited(),
-        protocol: Box::new(|| PROTOCOL_WITHOUT_ESTIMATES),
-    };
-    let channels = Arc::new(Remote(Arc::new(MixedCluster(Worker::at(context, 1)))));
-    let id = WorkerId::new("a").unwrap();
-
-    for local_worker in [None, Some(id.clone())] {
-        let placement = Arc::new(FixedPlacement { replicas: vec![vec![id.clone()]], local_worker });
-        let engine = Engine::new(store.source.clone(), EngineOptions::default(), clock.clone()).unwrap();
-        let engine = engine.with_workers(placement, channels.clone()).unwrap();
-        let steps = [150, 270, 60];
-        let held = numbers(&range(&engine, r#"up{instance="steady"}"#, steps).await);
-        assert_eq!(held.into_iter().map(|(_, value)| value[0]).collect::<Vec<_>>(), [119.0, 179.0, 239.0]);
-        for query in ["rate(up[5m])", "irate(up[2h])"] {
-            assert_eq!(presence(&range(&engine, query, steps).await), [], "{query}");
-        }
-    }
 }

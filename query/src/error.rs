@@ -1,17 +1,16 @@
 //! Query errors. Their messages and error types match those of the Prometheus API.
 
-mod released_texts;
-
 use datafusion::common::DataFusionError;
 use pharos_memory::MemoryError;
 use pharos_model::PartitionId;
 use pharos_model::partition::NoReplica;
 use pharos_storage::select::{LookupError, ReadError};
 
-use self::released_texts::OUTDATED_LAYOUT;
 use crate::fetch_limits::FetchLimitError;
 use crate::functions::FunctionError;
 use crate::placement::WorkerId;
+
+const OUTDATED_LAYOUT: &str = "unexpected error: the layouts of tenants changed during the query";
 
 /// The reason why a query failed.
 #[derive(Clone, Debug, thiserror::Error)]

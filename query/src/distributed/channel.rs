@@ -82,5 +82,5 @@ pub(super) fn error_of(worker: &WorkerId, error: &DataFusionError) -> QueryError
         QueryError::Internal(text) => text,
         own => own.to_string(),
     };
-    QueryError::from_worker(worker.clone(), reason)
+    QueryError::Worker { worker: worker.clone(), reason }
 }

@@ -100,7 +100,7 @@ mod tests {
             operators: vec![OperatorStats { given: OperatorTotals::default(), read: OperatorTotals::default() }],
             ..QueryReport::default()
         };
-        let failed = StreamTrailer::Failed(Failure::from_error(QueryError::Timeout { phase: "query queue" }, 2));
+        let failed = StreamTrailer::Failed(Failure::from_error(QueryError::Timeout { phase: "query queue" }));
         found.extend([StreamTrailer::Done(report), failed].iter().map(|trailer| tagged(1, trailer.to_bytes())));
 
         let tenant = TenantId::anonymous();

@@ -18,7 +18,7 @@ use datafusion::physical_plan::stream::{RecordBatchReceiverStream, RecordBatchSt
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use pharos_memory::{MemoryBudget, MemoryKind};
-use pharos_model::{Clock, Feature, ReadScope, TenantId};
+use pharos_model::{Clock, ReadScope, TenantId};
 
 use super::trailer::{Failure, StreamTrailer};
 use crate::batch::{steps_of, trailer_row};
@@ -68,8 +68,6 @@ pub struct WorkerContext {
     pub clock: Arc<dyn Clock>,
     /// The memory budget that all fragments are charged to.
     pub memory: MemoryBudget,
-    /// Returns the version of the inter-node protocol that is in effect.
-    pub protocol: Box<dyn Fn() -> u32 + Send + Sync>,
 }
 
 impl fmt::Debug for WorkerContext {
@@ -126,7 +124,6 @@ pub(super) struct FragmentExec {
 /// The state of a running fragment.
 #[derive(Debug)]
 struct Running {
-    worker_context: Arc<WorkerContext>,
     query: Arc<QueryContext>,
     /// The plan whose operator statistics are reported at the end, if they were requested.
     measured: Option<Arc<dyn ExecutionPlan>>,
@@ -181,7 +178,7 @@ impl FragmentExec {
     pub(super) async fn is_small(
         &self,
         view: Arc<dyn SeriesSource>,
-        worker_context: &Arc<WorkerContext>,
+        worker_context: &WorkerContext,
         task: &TaskContext,
     ) -> Result<bool> {
         let running = self.running(view, worker_context, task)?;
@@ -192,7 +189,7 @@ impl FragmentExec {
     pub(super) fn run_on(
         &self,
         view: Arc<dyn SeriesSource>,
-        worker_context: &Arc<WorkerContext>,
+        worker_context: &WorkerContext,
         task: &TaskContext,
     ) -> Result<SendableRecordBatchStream> {
         if self.input.output_partitioning().partition_count() != 1 {
@@ -235,7 +232,7 @@ impl FragmentExec {
     fn running(
         &self,
         view: Arc<dyn SeriesSource>,
-        worker_context: &Arc<WorkerContext>,
+        worker_context: &WorkerContext,
         task: &TaskContext,
     ) -> Result<Arc<Running>> {
         if let Some(running) = self.running.get() {
@@ -254,7 +251,7 @@ impl FragmentExec {
         let query = Arc::new(query);
         let task = Arc::new(query_task(task.session_config(), &task.runtime_env(), Arc::clone(&query)));
         let measured = self.settings.measures.then(|| Arc::clone(&self.input));
-        let running = || Arc::new(Running { worker_context: Arc::clone(worker_context), query, measured, task });
+        let running = || Arc::new(Running { query, measured, task });
         Ok(Arc::clone(self.running.get_or_init(running)))
     }
 }
@@ -292,7 +289,7 @@ impl Running {
         let resolution_ms = query.coarsest_ms();
         let fetched = query.fetch_counter.is_limited().then(|| query.fetch_counter.take_unreported());
 
-        if reused.total > 0 && Feature::ReusedSamples.is_in((self.worker_context.protocol)()) {
+        if reused.total > 0 {
             return StreamTrailer::Reusing(report, resolution_ms, fetched.unwrap_or_default(), reused);
         }
         match (fetched, resolution_ms) {
@@ -311,8 +308,7 @@ impl Running {
     }
 
     fn failure(&self, error: &DataFusionError) -> Failure {
-        let error = QueryError::from_datafusion(error, self.query.limits.memory_bytes_max);
-        Failure::from_error(error, (self.worker_context.protocol)())
+        Failure::from_error(QueryError::from_datafusion(error, self.query.limits.memory_bytes_max))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The trailer that a fragment sends at the end of each stream: its outcome, annotations and statistics.
 
 use pharos_memory::MemoryError;
-use pharos_model::{Feature, PartitionId};
+use pharos_model::PartitionId;
 use pharos_storage::select::ReadError;
 
 use crate::error::QueryError;
@@ -25,7 +25,7 @@ pub(super) enum StreamTrailer {
     Counted(QueryReport, i64, Fetched),
     /// Precedes the outcome of a fragment with a broadcast join, any number of times.
     Matches(MatchRecord),
-    /// Like `Counted`, with the samples that were reused. Sent only if there are any, and with [`Feature::ReusedSamples`].
+    /// Like `Counted`, with the samples that were reused. Sent only if there are any.
     Reusing(QueryReport, i64, Fetched, ReusedSamples),
 }
 
@@ -39,12 +39,10 @@ pub(super) enum Failure {
     MemoryLimit(usize),
     /// A failure of the worker, not of the query.
     Broken(String),
-    /// Other queries have exhausted the worker's memory budget, whose size in bytes is given. Without
-    /// [`Feature::MemoryErrors`], such a worker reports itself as broken.
+    /// Other queries have exhausted the worker's memory budget, whose size in bytes is given.
     Busy(usize),
     /// Sent only for a fragment with a scope.
     FetchLimit(FetchLimitError),
-    /// This failure and the next two need [`Feature::TypedFailures`], and are otherwise sent as their texts.
     OutdatedLayout,
     /// The worker cannot read its replica of this partition now.
     UnreadableReplica(PartitionId, String),
@@ -57,15 +55,13 @@ pub(super) enum Failure {
 pub(super) struct Phase(&'static str);
 
 impl Failure {
-    /// Converts an error into a form that nodes with the given protocol version can decode.
-    pub(super) fn from_error(error: QueryError, protocol: u32) -> Self {
-        let is_typed = Feature::TypedFailures.is_in(protocol);
+    pub(super) fn from_error(error: QueryError) -> Self {
         match error {
-            QueryError::OutdatedLayout { .. } if is_typed => Self::OutdatedLayout,
-            QueryError::Read(ReadError::Elsewhere { partition, .. }) if is_typed => {
+            QueryError::OutdatedLayout { .. } => Self::OutdatedLayout,
+            QueryError::Read(ReadError::Elsewhere { partition, .. }) => {
                 Self::UnreadableReplica(partition, error.to_string())
             }
-            QueryError::Memory(MemoryError::TooMuch { limit_bytes }) if is_typed => Self::TooMuch(limit_bytes),
+            QueryError::Memory(MemoryError::TooMuch { limit_bytes }) => Self::TooMuch(limit_bytes),
             QueryError::Parse(text) | QueryError::Execution(text) | QueryError::RemoteStore(text) => {
                 Self::Execution(text)
             }
@@ -73,10 +69,7 @@ impl Failure {
             QueryError::Canceled { phase } => Self::Canceled(Phase(phase)),
             QueryError::TooManySamples { phase } => Self::TooManySamples(Phase(phase)),
             QueryError::MemoryLimit { limit_bytes } => Self::MemoryLimit(limit_bytes),
-            QueryError::Memory(MemoryError::Busy { limit_bytes }) if Feature::MemoryErrors.is_in(protocol) => {
-                Self::Busy(limit_bytes)
-            }
-            QueryError::Memory(error @ MemoryError::TooMuch { .. }) => Self::Execution(error.to_string()),
+            QueryError::Memory(MemoryError::Busy { limit_bytes }) => Self::Busy(limit_bytes),
             QueryError::FetchLimit(error) => Self::FetchLimit(error),
             // All remaining errors are failures of the worker, not of the query.
             broken => Self::Broken(broken.to_string()),
@@ -87,13 +80,13 @@ impl Failure {
     /// of the worker itself name the worker.
     pub(super) fn of(self, worker: &WorkerId) -> QueryError {
         match self {
-            Self::Execution(text) => QueryError::from_execution_text(text),
+            Self::Execution(text) => QueryError::Execution(text),
             Self::Timeout(Phase(phase)) => QueryError::Timeout { phase },
             Self::Canceled(Phase(phase)) => QueryError::Canceled { phase },
             Self::TooManySamples(Phase(phase)) => QueryError::TooManySamples { phase },
             Self::MemoryLimit(limit_bytes) => QueryError::MemoryLimit { limit_bytes },
             Self::FetchLimit(error) => error.into(),
-            Self::Broken(reason) => QueryError::from_worker(worker.clone(), reason),
+            Self::Broken(reason) => QueryError::Worker { worker: worker.clone(), reason },
             Self::Busy(limit_bytes) => MemoryError::Busy { limit_bytes }.into(),
             Self::TooMuch(limit_bytes) => MemoryError::TooMuch { limit_bytes }.into(),
             Self::OutdatedLayout => QueryError::OutdatedLayout { worker: Some(worker.clone()) },
@@ -177,14 +170,6 @@ mod tests {
     use crate::functions::{FunctionAnnotation, Severity};
 
     #[test]
-    fn a_fragment_that_can_never_fit_fails_as_a_local_query_does() {
-        let worker = WorkerId::new("a").unwrap();
-        let sent = Failure::from_error(MemoryError::TooMuch { limit_bytes: 7 }.into(), 1);
-        assert!(matches!(sent.of(&worker), QueryError::Memory(MemoryError::TooMuch { limit_bytes: 7 })));
-        assert!(matches!(Failure::Execution("more than 7 bytes".into()).of(&worker), QueryError::Execution(_)));
-    }
-
-    #[test]
     fn a_report_comes_back_as_it_was_sent() {
         let monotonicity = Some(Monotonicity::at(-5, 0.5, f64::INFINITY, 0.1));
         let note =
@@ -219,34 +204,22 @@ mod tests {
     }
 
     #[test]
-    fn an_outdated_layout_is_sent_and_recognized_as_the_text_of_earlier_releases() {
-        let text = "unexpected error: the layouts of tenants changed during the query";
-        let released = Failure::Broken(text.into());
-        let protocol = Feature::TypedFailures.since() - 1;
-        assert_eq!(Failure::from_error(QueryError::OutdatedLayout { worker: None }, protocol), released);
-        let received = released.of(&WorkerId::new("w").unwrap());
-        assert!(matches!(received, QueryError::OutdatedLayout { worker: Some(_) }), "{received:?}");
-        assert_eq!(received.to_string(), format!("worker w: {text}"));
-    }
-
-    #[test]
-    fn a_typed_failure_has_its_kept_bytes_and_means_what_its_text_means() {
+    fn a_failure_that_callers_inspect_has_its_kept_bytes_and_keeps_its_type() {
         let worker = WorkerId::new("w").unwrap();
-        let behind = ReadError::Elsewhere { partition: PartitionId(17), reason: "slow".into() };
-        let cases: [(QueryError, &[u8]); 3] = [
-            (QueryError::OutdatedLayout { worker: None }, b"\x08"),
-            (behind.into(), b"\x09\x11\x32partition 17 cannot be read on this node now: slow"),
-            (MemoryError::TooMuch { limit_bytes: 7 }.into(), b"\x0a\x07"),
-        ];
-        for (error, kept) in cases {
-            let typed = Failure::from_error(error.clone(), Feature::TypedFailures.since());
-            assert_eq!(typed.to_bytes(), kept, "{error}");
+        let received = |error: QueryError, kept: &[u8]| {
+            assert_eq!(Failure::from_error(error).to_bytes(), kept);
+            Failure::from_bytes(kept).unwrap().of(&worker)
+        };
 
-            let text = Failure::from_error(error, Feature::TypedFailures.since() - 1);
-            assert!(matches!(text, Failure::Broken(_) | Failure::Execution(_)), "{text:?}");
-            let received = Failure::from_bytes(kept).unwrap().of(&worker);
-            assert_eq!(format!("{received:?}"), format!("{:?}", text.of(&worker)));
-        }
+        let outdated = received(QueryError::OutdatedLayout { worker: None }, b"\x08");
+        assert!(matches!(outdated, QueryError::OutdatedLayout { worker: Some(_) }), "{outdated:?}");
+
+        let behind = ReadError::Elsewhere { partition: PartitionId(17), reason: "slow".into() };
+        let behind = received(behind.into(), b"\x09\x11\x32partition 17 cannot be read on this node now: slow");
+        assert!(matches!(behind, QueryError::UnreadableReplica { partition: PartitionId(17), .. }), "{behind:?}");
+
+        let too_much = received(MemoryError::TooMuch { limit_bytes: 7 }.into(), b"\x0a\x07");
+        assert!(matches!(too_much, QueryError::Memory(MemoryError::TooMuch { limit_bytes: 7 })), "{too_much:?}");
     }
 
     #[test]
@@ -262,16 +235,11 @@ mod tests {
             MemoryError::TooMuch { limit_bytes: 7 }.into(),
         ];
         for error in errors {
-            let sent =
-                StreamTrailer::Failed(Failure::from_error(error.clone(), Feature::MemoryErrors.since())).to_bytes();
+            let sent = StreamTrailer::Failed(Failure::from_error(error.clone())).to_bytes();
             let StreamTrailer::Failed(failure) = StreamTrailer::from_bytes(&sent).unwrap() else { panic!("a failure") };
             assert_eq!(failure.of(&worker).to_string(), error.to_string());
         }
-        let broken =
-            Failure::from_error(QueryError::Internal("a bug".into()), Feature::MemoryErrors.since()).of(&worker);
+        let broken = Failure::from_error(QueryError::Internal("a bug".into())).of(&worker);
         assert_eq!(broken.to_string(), "worker w: unexpected error: a bug");
-        let busy = Failure::from_error(MemoryError::Busy { limit_bytes: 7 }.into(), Feature::MemoryErrors.since() - 1)
-            .of(&worker);
-        assert!(matches!(busy, QueryError::Worker { .. }), "others ask another worker: {busy}");
     }
 }

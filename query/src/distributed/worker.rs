@@ -44,9 +44,7 @@ impl std::fmt::Debug for Worker {
 impl Worker {
     /// Creates a standalone worker without a memory limit.
     pub fn new(source: Arc<dyn SeriesSource>, clock: Arc<dyn Clock>, incarnation: u64) -> Self {
-        let memory = MemoryBudget::unlimited();
-        let protocol = Box::new(|| u32::MAX);
-        Self::at(WorkerContext { source, clock, memory, protocol }, incarnation)
+        Self::at(WorkerContext { source, clock, memory: MemoryBudget::unlimited() }, incarnation)
     }
 
     /// Creates a worker over the series of a node. The limits of each query arrive with its plan. `incarnation` must be
@@ -90,9 +88,7 @@ impl Worker {
             Ok(request) => self.execute(request).await,
             Err(error) => Err(QueryError::Internal(error.to_string())),
         };
-        encode(&response.unwrap_or_else(|error| {
-            WorkerResponse::Failed(Failure::from_error(error, (self.worker_context.protocol)()))
-        }))
+        encode(&response.unwrap_or_else(|error| WorkerResponse::Failed(Failure::from_error(error))))
     }
 
     async fn execute(&self, request: WorkerRequest) -> Result<WorkerResponse, QueryError> {

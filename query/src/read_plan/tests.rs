@@ -77,7 +77,9 @@ fn the_placement_learns_of_each_lagging_replica_even_if_the_read_fails() {
     let placement = Arc::new(Avoiding::default());
     let mut plan = ReadPlan::new(ReadKind::Query, Some(placement.clone()));
     next(&mut plan, behind(3).into()).unwrap();
-    next(&mut plan, QueryError::from_worker(worker("b"), "down".into())).unwrap();
-    next(&mut plan, QueryError::from_worker(worker("c"), behind(17).to_string())).unwrap_err();
+    next(&mut plan, QueryError::Worker { worker: worker("b"), reason: "down".into() }).unwrap();
+    let reason = behind(17).to_string();
+    next(&mut plan, QueryError::UnreadableReplica { worker: worker("c"), partition: PartitionId(17), reason })
+        .unwrap_err();
     assert_eq!(*placement.0.lock(), [(worker("a"), PartitionId(3)), (worker("c"), PartitionId(17))]);
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use pharos_memory::{Account, MemoryError};
 use pharos_model::histogram::{CounterResetHint, Span};
-use pharos_model::{Exemplar, Feature, FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, TimeRange};
+use pharos_model::{Exemplar, FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::distributed::WorkerId;
 use pharos_replica::local_partitions::{LayoutVersion, LocalPartitions, Unconfirmed};
@@ -58,7 +58,6 @@ pub(crate) enum FindFailure {
     TooMuch {
         memory_max: usize,
     },
-    /// This failure and the next need [`Feature::TypedFailures`], and are otherwise sent as their texts.
     OutdatedLayout {
         outdated_layout: bool,
     },
@@ -184,23 +183,19 @@ pub(crate) async fn respond(local: &LocalPartitions, wire: WireRequest, memory: 
             .map(|()| found)
             .map_err(|_| QueryError::OutdatedLayout { worker: None })
     });
-    let found = found.map_err(|error| FindFailure::for_protocol(error, local.cluster.protocol()))?;
+    let found = found.map_err(FindFailure::from_error)?;
     Ok(found.into_iter().map(WireIndexResult::from).collect())
 }
 
 impl FindFailure {
-    /// Converts an error to a form that nodes with this protocol version can read.
-    fn for_protocol(error: QueryError, protocol: u32) -> Self {
-        let is_typed = Feature::TypedFailures.is_in(protocol);
-        if is_typed && let Some(partition) = error.unreadable_replica() {
+    fn from_error(error: QueryError) -> Self {
+        if let Some(partition) = error.unreadable_replica() {
             return Self::UnreadableReplica { unreadable_partition: partition.0, reason: error.to_string() };
         }
         match error {
-            QueryError::OutdatedLayout { .. } if is_typed => Self::OutdatedLayout { outdated_layout: true },
-            QueryError::Memory(error) if Feature::MemoryErrors.is_in(protocol) => match error {
-                MemoryError::Busy { limit_bytes } => Self::Busy { memory_busy: limit_bytes },
-                MemoryError::TooMuch { limit_bytes } => Self::TooMuch { memory_max: limit_bytes },
-            },
+            QueryError::OutdatedLayout { .. } => Self::OutdatedLayout { outdated_layout: true },
+            QueryError::Memory(MemoryError::Busy { limit_bytes }) => Self::Busy { memory_busy: limit_bytes },
+            QueryError::Memory(MemoryError::TooMuch { limit_bytes }) => Self::TooMuch { memory_max: limit_bytes },
             error => Self::Text(error.to_string()),
         }
     }
@@ -209,7 +204,7 @@ impl FindFailure {
     /// can be tried.
     pub(crate) fn of(self, worker: WorkerId) -> QueryError {
         match self {
-            Self::Text(reason) => QueryError::from_worker(worker, reason),
+            Self::Text(reason) => QueryError::Worker { worker, reason },
             Self::Busy { memory_busy } => MemoryError::Busy { limit_bytes: memory_busy }.into(),
             Self::TooMuch { memory_max } => MemoryError::TooMuch { limit_bytes: memory_max }.into(),
             Self::OutdatedLayout { .. } => QueryError::OutdatedLayout { worker: Some(worker) },
@@ -386,44 +381,28 @@ mod tests {
     }
 
     #[test]
-    fn a_typed_failure_has_its_kept_json_and_means_what_its_text_means() {
-        let behind = ReadError::Elsewhere { partition: PartitionId(17), reason: "slow".into() };
-        let cases = [
-            (QueryError::OutdatedLayout { worker: None }, r#"{"outdated_layout":true}"#),
-            (
-                behind.into(),
-                r#"{"unreadable_partition":17,"reason":"partition 17 cannot be read on this node now: slow"}"#,
-            ),
-        ];
-        for (error, kept) in cases {
-            let typed = FindFailure::for_protocol(error.clone(), Feature::TypedFailures.since());
-            assert_eq!(serde_json::to_string(&typed).unwrap(), kept);
-
-            let text = FindFailure::for_protocol(error, Feature::TypedFailures.since() - 1);
-            assert!(matches!(text, FindFailure::Text(_)), "{text:?}");
-            let received = serde_json::from_str::<FindFailure>(kept).unwrap().of(worker_of(NodeId(1)));
-            assert_eq!(format!("{received:?}"), format!("{:?}", text.of(worker_of(NodeId(1)))));
-        }
-    }
-
-    #[test]
-    fn only_memory_errors_have_a_type_in_the_protocol_version_that_introduced_them() {
-        let failed_for = |protocol, error: QueryError| {
-            serde_json::to_string(&FindResponse::Err(FindFailure::for_protocol(error, protocol))).unwrap()
+    fn a_failure_has_its_kept_json_and_keeps_its_type() {
+        let received = |error: QueryError, kept: &str| {
+            assert_eq!(serde_json::to_string(&FindFailure::from_error(error)).unwrap(), kept);
+            serde_json::from_str::<FindFailure>(kept).unwrap().of(worker_of(NodeId(1)))
         };
-        let failed = |error| failed_for(Feature::MemoryErrors.since(), error);
-        assert_eq!(failed(QueryError::Internal("x".into())), r#"{"Err":"unexpected error: x"}"#);
-        let busy = MemoryError::Busy { limit_bytes: 7 };
-        assert_eq!(failed(busy.into()), r#"{"Err":{"memory_busy":7}}"#);
-        assert!(
-            failed_for(Feature::MemoryErrors.since() - 1, busy.into())
-                .starts_with(r#"{"Err":"the query memory budget"#)
-        );
-        for error in [busy, MemoryError::TooMuch { limit_bytes: 8 }] {
-            let Err(failure) = serde_json::from_str::<FindResponse>(&failed(error.into())).unwrap() else {
-                panic!("{error}")
-            };
-            assert!(matches!(failure.of(worker_of(NodeId(1))), QueryError::Memory(same) if same == error));
+
+        let broken = received(QueryError::Internal("x".into()), r#""unexpected error: x""#);
+        assert!(matches!(broken, QueryError::Worker { .. }), "{broken:?}");
+
+        let outdated = received(QueryError::OutdatedLayout { worker: None }, r#"{"outdated_layout":true}"#);
+        assert!(matches!(outdated, QueryError::OutdatedLayout { worker: Some(_) }), "{outdated:?}");
+
+        let behind = ReadError::Elsewhere { partition: PartitionId(17), reason: "slow".into() };
+        let kept = r#"{"unreadable_partition":17,"reason":"partition 17 cannot be read on this node now: slow"}"#;
+        let behind = received(behind.into(), kept);
+        assert!(matches!(behind, QueryError::UnreadableReplica { partition: PartitionId(17), .. }), "{behind:?}");
+
+        for (error, kept) in [
+            (MemoryError::Busy { limit_bytes: 7 }, r#"{"memory_busy":7}"#),
+            (MemoryError::TooMuch { limit_bytes: 8 }, r#"{"memory_max":8}"#),
+        ] {
+            assert!(matches!(received(error.into(), kept), QueryError::Memory(same) if same == error), "{kept}");
         }
     }
 

@@ -93,7 +93,6 @@ impl Worker {
         let query = Arc::new(query);
 
         let reading = Arc::clone(&query);
-        let protocol = (self.worker_context.protocol)();
         let chunks = produce(&Handle::current(), |mut out| async move {
             // A scope prunes partitions by this node's layouts.
             if reading.scope().is_some() {
@@ -108,7 +107,7 @@ impl Worker {
                 Some(Ok(chunk)) => return Some((Message::Rows(chunk).to_batch(), Some((chunks, query)))),
                 Some(Err(error)) => {
                     let error = QueryError::from_datafusion(&error, query.limits.memory_bytes_max);
-                    Message::Failed(Failure::from_error(error, protocol))
+                    Message::Failed(Failure::from_error(error))
                 }
                 None => Message::Done(query.report(), query.fetch_counter.take_unreported()),
             };

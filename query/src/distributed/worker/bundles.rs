@@ -26,10 +26,7 @@ impl Worker {
         bundle: Bundle,
         throttle: Option<&'a WorkerThrottle>,
     ) -> BoxFuture<'a, BundleResponse> {
-        Box::pin(async move {
-            let results = self.results_of(bundle, throttle).await;
-            BundleResponse(results.map_err(|error| Failure::from_error(error, (self.worker_context.protocol)())))
-        })
+        Box::pin(async move { BundleResponse(self.results_of(bundle, throttle).await.map_err(Failure::from_error)) })
     }
 
     async fn results_of(&self, bundle: Bundle, throttle: Option<&WorkerThrottle>) -> Result<BundleResults, QueryError> {

@@ -69,7 +69,7 @@ pub struct RawRange {
 
 impl RawRange {
     /// A sentinel lookback that makes a plain range selector include staleness markers. Plain selectors do not
-    /// otherwise use the lookback, and no query has a lookback of 0. Nodes of earlier releases omit the markers.
+    /// otherwise use the lookback, and no query has a lookback of 0.
     pub const WITH_MARKERS: i64 = 0;
 }
 

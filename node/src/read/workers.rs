@@ -7,9 +7,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use pharos_cluster::meta::{NodeSpec, Topology};
-use pharos_cluster::node::RaftNode;
 use pharos_model::partition::NoReplica;
-use pharos_model::{Feature, NodeId, PartitionId, TenantId};
+use pharos_model::{NodeId, PartitionId, TenantId};
 use pharos_query::Priority;
 use pharos_query::QueryError;
 use pharos_query::distributed::{
@@ -137,7 +136,6 @@ peer_request!(BackgroundFragmentRequest: Download(BackgroundFragment) -> Raw);
 #[derive(Debug)]
 struct PeerTransport {
     peers: Arc<dyn Peers>,
-    cluster: Arc<RaftNode>,
 }
 
 fn known(worker: &WorkerId) -> Result<NodeId, String> {
@@ -146,10 +144,6 @@ fn known(worker: &WorkerId) -> Result<NodeId, String> {
 
 #[async_trait]
 impl Transport for PeerTransport {
-    fn protocol(&self) -> u32 {
-        self.cluster.protocol()
-    }
-
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         let response =
             client::call(&*self.peers, known(worker)?, &WorkerRequest(request.into()), RESPONSE_TIMEOUT).await;
@@ -159,27 +153,20 @@ impl Transport for PeerTransport {
     async fn stream(&self, worker: &WorkerId, priority: Priority, request: Vec<u8>) -> Result<ByteStream, String> {
         let node = known(worker)?;
         let pieces = match priority {
-            Priority::Rule if self.cluster.supports(Feature::SingleRequestFragments) => {
-                client::open_download(&*self.peers, node, &RuleFragmentRequest(request.into())).await
-            }
-            Priority::Background if self.cluster.supports(Feature::BackgroundFragments) => {
+            Priority::Rule => client::open_download(&*self.peers, node, &RuleFragmentRequest(request.into())).await,
+            Priority::Background => {
                 client::open_download(&*self.peers, node, &BackgroundFragmentRequest(request.into())).await
             }
-            _ => client::open_download(&*self.peers, node, &FragmentRequest(request.into())).await,
+            Priority::Request => client::open_download(&*self.peers, node, &FragmentRequest(request.into())).await,
         };
         Ok(pieces.map_err(|error| error.to_string())?.map_err(|error| error.to_string()).boxed())
     }
 }
 
 /// Returns the channels to all nodes, including this one.
-pub(crate) fn channels(
-    own: NodeId,
-    worker: Worker,
-    peers: Arc<dyn Peers>,
-    cluster: Arc<RaftNode>,
-) -> Arc<dyn Channels> {
+pub(crate) fn channels(own: NodeId, worker: Worker, peers: Arc<dyn Peers>) -> Arc<dyn Channels> {
     let near = InProcess::new([(worker_of(own), worker)]);
-    Arc::new(LocalAndRemote { near, far: Arc::new(Remote(Arc::new(PeerTransport { peers, cluster }))) })
+    Arc::new(LocalAndRemote { near, far: Arc::new(Remote(Arc::new(PeerTransport { peers }))) })
 }
 
 #[cfg(test)]

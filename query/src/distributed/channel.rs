@@ -11,7 +11,6 @@ use datafusion::execution::TaskContext;
 use datafusion_distributed::{MaybeEncoded, SetPlanRequest};
 use datafusion_proto::bytes::physical_plan_to_bytes_with_extension_codec;
 use futures::stream::BoxStream;
-use pharos_model::Feature;
 
 use super::bundle::{Bundle, BundleResponse};
 use super::codec::PlanCodec;
@@ -37,10 +36,6 @@ pub trait Channels: fmt::Debug + Send + Sync {
     /// Returns the transport to workers in other processes, if there are any. Scans of SQL tables use it directly.
     fn transport(&self) -> Option<Arc<dyn Transport>> {
         None
-    }
-    /// Returns whether all workers know a feature.
-    fn supports(&self, feature: Feature) -> bool {
-        self.transport().is_none_or(|transport| feature.is_in(transport.protocol()))
     }
 }
 

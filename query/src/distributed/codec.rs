@@ -27,24 +27,22 @@ const PARTITIONS_MAX: usize = 1 << 12;
 pub(super) enum Node {
     Operator(Operator),
     Fragment(Settings),
-    /// The root of a plan fragment that may read downsampled data files. Added in protocol version 6.
+    /// The root of a plan fragment that may read downsampled data files.
     DownsampledFragment(Settings, Resolution),
-    /// The root of a plan fragment that reads the series of a scope, or has a layout epoch above 0. Added in protocol
-    /// version 7.
+    /// The root of a plan fragment that reads the series of a scope, or has a layout epoch above 0.
     ScopedFragment(Settings, Resolution, Option<ReadScope>, u64),
 }
 
-/// The wire form of [`Resolution`], limited to the variants that every release can decode.
+/// The wire form of [`Resolution`].
 enum WireResolution {
     Raw,
     Auto,
     UpTo(i64),
 }
 
-/// The maximum resolution that represents [`Resolution::Step`] on the wire. No downsampled file is that fine, so a
-/// release that does not know this variant reads raw samples.
+/// The maximum resolution that represents [`Resolution::Step`] on the wire.
 const BY_STEP_MS: i64 = -1;
-/// The same for [`Resolution::RawFirst`], which is used only once all nodes know it.
+/// The same for [`Resolution::RawFirst`].
 const RAW_FIRST_MS: i64 = -2;
 
 impl WireFormat for Resolution {

@@ -1,4 +1,4 @@
-//! The wire format of a query's scope, and of what it has fetched. Added in protocol version 7.
+//! The wire format of a query's scope, and of what it has fetched.
 
 use pharos_model::TimestampMs;
 use pharos_model::scope::{FetchLimit, ReadLimits, ReadScope, TenantScope};
@@ -12,7 +12,7 @@ wire_struct!(Fetched { series, chunk_bytes });
 wire_struct!(FetchLimitError { limit, max, used });
 wire_enum!(FetchLimit { 0 = Series, 1 = ChunkBytes });
 
-/// Version 7 has one oldest time for all tenants. An empty list of tenants announces that each has its own.
+/// The tenants usually share one oldest time. An empty list before them announces that each has its own.
 impl WireFormat for ReadScope {
     fn encode(&self, out: &mut Vec<u8>) {
         let oldest_ms: Vec<_> = self.tenants().iter().map(|part| self.oldest_ms.get(&part.tenant).copied()).collect();
@@ -50,14 +50,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_lookbacks_are_encoded_as_in_version_7_and_different_ones_round_trip() {
+    fn equal_lookbacks_are_encoded_once_and_different_ones_round_trip() {
         let [a, b] = ["a", "b"].map(|name| TenantId::new(name).unwrap());
         let mut scope = ReadScope::new(vec![a.clone().into(), b.clone().into()]).unwrap();
         scope.oldest_ms.insert(b, 5);
         assert_eq!(ReadScope::from_bytes(&scope.to_bytes()).unwrap(), scope);
         scope.oldest_ms.insert(a, 5);
-        let version_7 = [scope.tenants().to_vec().to_bytes(), scope.limits.to_bytes(), Some(5_i64).to_bytes()].concat();
-        assert_eq!(scope.to_bytes(), version_7);
-        assert_eq!(ReadScope::from_bytes(&version_7).unwrap(), scope);
+        let kept = [scope.tenants().to_vec().to_bytes(), scope.limits.to_bytes(), Some(5_i64).to_bytes()].concat();
+        assert_eq!(scope.to_bytes(), kept);
+        assert_eq!(ReadScope::from_bytes(&kept).unwrap(), scope);
     }
 }

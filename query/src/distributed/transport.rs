@@ -17,8 +17,6 @@ pub type ByteStream = BoxStream<'static, Result<Bytes, String>>;
 /// A byte transport to workers, implemented by a node's connections to its peers. Errors are human-readable strings.
 #[async_trait]
 pub trait Transport: fmt::Debug + Send + Sync {
-    /// Returns the version of the inter-node protocol that is in effect.
-    fn protocol(&self) -> u32;
     /// Sends a request to [`super::Worker::respond`] and returns the response.
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String>;
     /// Sends a request to [`super::Worker::serve`] and returns the response chunks in order. Dropping the stream also drops it

@@ -11,7 +11,6 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, TryStreamExt, stream};
-use pharos_model::Feature;
 
 use super::run::QueryRun;
 use super::task::on_task;
@@ -26,22 +25,16 @@ use crate::plan::{Op, Query};
 /// Maximum compressed size of the rows that one fragment carries. A request to another node may have 8 MiB.
 const BROADCAST_BYTES_MAX: usize = 7 << 20;
 
+/// Returns whether broadcast joins would change how a query runs.
+pub(super) fn may_gain_from_broadcasts(query: &Query, context: &QueryContext) -> bool {
+    let plan = match query {
+        Query::Rows(plan) | Query::Subquery { inner: plan, .. } => plan,
+        Query::Raw { .. } | Query::Text(_) => return false,
+    };
+    context.snapshot.is_some() && can_broadcast(plan)
+}
+
 impl QueryRun<'_> {
-    /// Returns whether the attempt with this context reads from workers that can run joins.
-    pub(super) fn workers_can_join(&self, context: &QueryContext) -> bool {
-        let workers = self.engine.workers.as_ref().filter(|_| context.snapshot.is_some());
-        workers.is_some_and(|workers| workers.channels.supports(Feature::BroadcastJoins))
-    }
-
-    /// Returns whether broadcast joins would change how a query runs.
-    pub(super) fn may_gain_from_broadcasts(&self, query: &Query, context: &QueryContext) -> bool {
-        let plan = match query {
-            Query::Rows(plan) | Query::Subquery { inner: plan, .. } => plan,
-            Query::Raw { .. } | Query::Text(_) => return false,
-        };
-        self.workers_can_join(context) && can_broadcast(plan)
-    }
-
     /// Evaluates the "one" side of a join and returns its encoded rows. `carried_bytes` is the size of those that other
     /// joins have added to the same fragment.
     pub(super) async fn rows_to_broadcast(

@@ -21,9 +21,11 @@ use pharos_promql::Expr;
 use tracing::{Instrument, debug_span};
 
 use super::admission::{RegisteredQuery, over_time};
+use super::broadcast::may_gain_from_broadcasts;
 use super::partitions::Assignment;
 use super::run::{Evaluated, QueryRun};
 use super::slices::Slicing;
+use super::workers::can_bundle;
 use super::{EndedQuery, Engine, Expression, QueryOptions, Times};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
@@ -146,7 +148,7 @@ impl QueryRun<'_> {
             }
 
             if error.is_out_of_memory() || matches!(error, QueryError::TooManySamples { .. }) {
-                if broadcasts_joins || !self.may_gain_from_broadcasts(&lowered.query, &context) {
+                if broadcasts_joins || !may_gain_from_broadcasts(&lowered.query, &context) {
                     return Ok((context, Err(exceeded.unwrap_or(error))));
                 }
                 exceeded = Some(error);
@@ -172,8 +174,8 @@ impl QueryRun<'_> {
     ) -> (Arc<QueryContext>, Evaluated) {
         let Assignment { partitions, snapshot } = assignment;
         let mut context = self.context(snapshot);
-        context.broadcasts_joins = broadcasts_joins && self.workers_can_join(&context);
-        context.bundles_fragments = self.can_bundle(&context);
+        context.broadcasts_joins = broadcasts_joins && context.snapshot.is_some();
+        context.bundles_fragments = can_bundle(&context);
         context.slice_ms = slicing.length_ms;
         if let Some(bytes_max) = slicing.memory_bytes_max {
             context.limits.memory_bytes_max = context.limits.memory_bytes_max.min(bytes_max);

@@ -8,7 +8,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use pharos_model::{Feature, PartitionId, TimeRange, TimestampMs};
+use pharos_model::{PartitionId, TimeRange, TimestampMs};
 
 use super::broadcast::carried_bytes;
 use super::run::QueryRun;
@@ -23,6 +23,14 @@ use crate::exec::QueryContext;
 use crate::exec::logical::{QueryNode, bind};
 use crate::plan::{FloatBits, Op, Plan};
 use crate::source::{ReadUnit, TrackedRange, partitions_since};
+
+/// Returns whether the attempt with this context sends its fragments in bundles.
+pub(super) fn can_bundle(context: &QueryContext) -> bool {
+    // Neither a query node nor a scope can tell that a read is small, and a broadcast join is known to be large.
+    context.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_on_replicas())
+        && context.scope().is_none()
+        && !context.broadcasts_joins
+}
 
 impl QueryRun<'_> {
     /// Starts tracking changes to samples up to `until_ms` on the nodes that the query reads from, and returns the
@@ -73,15 +81,6 @@ impl QueryRun<'_> {
         // The era is read first, so that the partitions which are chosen afterwards include all of it.
         let era = self.engine.source.era_at(TimestampMs::MAX);
         partitions().into_iter().map(|partition| ReadUnit::new(era, partition)).collect()
-    }
-
-    /// Returns whether the attempt with this context sends its fragments in bundles.
-    pub(super) fn can_bundle(&self, context: &QueryContext) -> bool {
-        // Neither a query node nor a scope can tell that a read is small, and a broadcast join is known to be large.
-        let may_be_small = context.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_on_replicas())
-            && context.scope().is_none()
-            && !context.broadcasts_joins;
-        may_be_small && self.engine.workers.as_ref().is_some_and(|it| it.channels.supports(Feature::SmallFragments))
     }
 
     /// Returns the physical plan, with the rows of its small fragments in place.

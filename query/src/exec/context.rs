@@ -165,7 +165,7 @@ impl QueryContext {
 
     /// Makes the query read the series of `scope` instead of those of its tenant, here and on workers. Call it once.
     pub fn restrict(&mut self, scope: ReadScope) {
-        // Such a query costs nothing extra, and workers of older releases can run it.
+        // Without a scope, such a query costs nothing extra.
         if scope.is_whole_tenant() && *scope.first() == self.tenant {
             return;
         }

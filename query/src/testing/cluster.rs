@@ -154,10 +154,6 @@ struct Wires(BTreeMap<WorkerId, Worker>);
 
 #[async_trait]
 impl Transport for Wires {
-    fn protocol(&self) -> u32 {
-        u32::MAX
-    }
-
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         Ok(self.0[worker].respond(&request).await)
     }

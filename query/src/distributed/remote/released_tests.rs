@@ -23,8 +23,8 @@ use crate::source::Revision;
 use crate::testing::SplitSource;
 use crate::value::Value;
 
-/// One recording for each version whose messages differ from those of earlier versions, with a protocol version
-/// that has them.
+/// One recording for each version whose messages differ from those of earlier versions, with that protocol
+/// version.
 const RECORDINGS: &[(u32, &[u8])] = &[(10, include_bytes!("../../../testdata/wire/10.snappy"))];
 /// Environment variable that names a file to record this version's messages to.
 const KEEP: &str = "PHAROS_KEEP_WIRE";
@@ -134,7 +134,6 @@ fn without_read_id(request: &[u8]) -> Vec<u8> {
 /// Workers of the current version that record their exchanges.
 #[derive(Debug)]
 struct Recording {
-    protocol: u32,
     workers: BTreeMap<WorkerId, Worker>,
     exchanges: Mutex<Vec<Exchange>>,
     /// Recorded requests that are delivered to the workers instead of those that the coordinator sends.
@@ -142,22 +141,18 @@ struct Recording {
 }
 
 impl Recording {
-    fn new(protocol: u32, instead: Vec<Exchange>) -> Self {
+    fn new(instead: Vec<Exchange>) -> Self {
         // The first worker runs the fragments of a bundle, and the second declines them.
         let worker = |(name, seed)| {
             let source = SplitSource::new(source(), vec![0, 1, 2, 3], seed);
             (WorkerId::new(name).unwrap(), Worker::new(Arc::new(source), clock(), 7))
         };
-        Self { protocol, workers: [("a", 0), ("b", 1)].map(worker).into(), exchanges: Mutex::default(), instead }
+        Self { workers: [("a", 0), ("b", 1)].map(worker).into(), exchanges: Mutex::default(), instead }
     }
 }
 
 #[async_trait]
 impl Transport for Recording {
-    fn protocol(&self) -> u32 {
-        self.protocol
-    }
-
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         let response = self.workers[worker].respond(&request).await;
         self.exchanges.lock().push((request, response.clone()));
@@ -179,16 +174,11 @@ impl Transport for Recording {
 /// Workers of a released version, simulated by replaying their recorded responses.
 #[derive(Debug)]
 struct Replaying {
-    protocol: u32,
     exchanges: Vec<Exchange>,
 }
 
 #[async_trait]
 impl Transport for Replaying {
-    fn protocol(&self) -> u32 {
-        self.protocol
-    }
-
     async fn call(&self, _: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         let recorded =
             self.exchanges.iter().find(|(recorded, _)| without_read_id(recorded) == without_read_id(&request));
@@ -227,7 +217,7 @@ fn workers_respond_to_released_coordinators() {
                 let worker = Worker::new(Arc::new(source()), clock(), 7);
                 assert_eq!(lasting(&block_on(worker.respond(request))), lasting(response), "version {version}, {text}");
             }
-            let workers = Arc::new(Recording::new(version, exchanges));
+            let workers = Arc::new(Recording::new(exchanges));
             assert_eq!(evaluate(&engine(workers), &text), alone(&text), "version {version}, {text}");
         }
     }
@@ -237,7 +227,7 @@ fn workers_respond_to_released_coordinators() {
 fn released_workers_get_their_own_request_format_and_are_understood() {
     for (version, recorded) in recorded() {
         for (text, exchanges) in recorded {
-            let workers = Arc::new(Replaying { protocol: version, exchanges });
+            let workers = Arc::new(Replaying { exchanges });
             assert_eq!(evaluate(&engine(workers), &text), alone(&text), "version {version}, {text}");
         }
     }
@@ -246,10 +236,10 @@ fn released_workers_get_their_own_request_format_and_are_understood() {
 #[test]
 fn recorded_exchanges_can_be_replayed() {
     let record = |text: &str| {
-        let workers = Arc::new(Recording::new(u32::MAX, Vec::new()));
+        let workers = Arc::new(Recording::new(Vec::new()));
         assert_eq!(evaluate(&engine(Arc::clone(&workers) as _), text), alone(text), "{text}");
         let exchanges = std::mem::take(&mut *workers.exchanges.lock());
-        let replaying = Replaying { protocol: u32::MAX, exchanges: exchanges.clone() };
+        let replaying = Replaying { exchanges: exchanges.clone() };
         assert_eq!(evaluate(&engine(Arc::new(replaying)), text), alone(text), "{text}");
         (text.to_owned(), exchanges)
     };

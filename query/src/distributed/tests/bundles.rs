@@ -38,10 +38,6 @@ impl Counted {
 
 #[async_trait]
 impl Transport for Counted {
-    fn protocol(&self) -> u32 {
-        u32::MAX
-    }
-
     async fn call(&self, id: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         Ok(self.receive(id).respond(&request).await)
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use pharos_model::Feature;
 
 use super::*;
 use crate::priority::Priority;
@@ -118,15 +117,10 @@ const LARGE_JOIN: &str = "sum by (node) (many * on (pod) group_left (node) info)
 #[derive(Debug)]
 struct Nodes {
     worker: Worker,
-    protocol: u32,
 }
 
 #[async_trait]
 impl Transport for Nodes {
-    fn protocol(&self) -> u32 {
-        self.protocol
-    }
-
     async fn call(&self, _: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         Ok(self.worker.respond(&request).await)
     }
@@ -137,10 +131,10 @@ impl Transport for Nodes {
 }
 
 /// Returns the coordinator of `count` workers, which each read their share of `source`.
-fn over_nodes(source: &MemorySource, count: usize, protocol: u32, options: EngineOptions) -> Engine {
+fn over_nodes(source: &MemorySource, count: usize, options: EngineOptions) -> Engine {
     let replicas = (0..source.partitions()).map(|at| vec![worker(&format!("node-{}", at % count))]).collect();
     let placement = Arc::new(FixedPlacement { replicas, local_worker: None });
-    let nodes = Nodes { worker: Worker::new(Arc::new(source.clone()), clock(), 0), protocol };
+    let nodes = Nodes { worker: Worker::new(Arc::new(source.clone()), clock(), 0) };
     let engine = alone(MemorySource::new(source.partitions()), options);
     engine.with_workers(placement, Arc::new(Remote(Arc::new(nodes)))).unwrap()
 }
@@ -162,22 +156,19 @@ async fn a_join_of_three_times_the_memory_of_a_node_succeeds_on_nine() {
     }
     let expected = large_range(&alone(source.clone(), EngineOptions::default()), LARGE_JOIN).await.unwrap();
     let small = EngineOptions { memory_limit: MEMORY_LIMIT, parallelism: 2, ..EngineOptions::default() };
-    let protocol = Feature::BroadcastJoins.since();
 
-    for engine in [alone(source.clone(), small.clone()), over_nodes(&source, 9, protocol - 1, small.clone())] {
-        let outcome = large_range(&engine, LARGE_JOIN).await;
-        assert!(matches!(outcome, Err(QueryError::MemoryLimit { .. })), "{:?}", outcome.err());
-    }
+    let outcome = large_range(&alone(source.clone(), small.clone()), LARGE_JOIN).await;
+    assert!(matches!(outcome, Err(QueryError::MemoryLimit { .. })), "{:?}", outcome.err());
 
     // Nine nodes in cells read from three, each of which has as many rows as its limit allows.
     let few_samples = EngineOptions { max_samples: 1_000_000, parallelism: 2, ..EngineOptions::default() };
     for (workers, options) in [(9, small.clone()), (3, small.clone()), (9, few_samples)] {
-        let engine = over_nodes(&source, workers, protocol, options);
+        let engine = over_nodes(&source, workers, options);
         assert!(large_range(&engine, LARGE_JOIN).await.unwrap() == expected, "{workers} workers");
         assert_eq!(engine.metrics().broadcast_joins.get(), 1);
     }
 
-    let engine = over_nodes(&source, 9, protocol, small);
+    let engine = over_nodes(&source, 9, small);
     large_range(&engine, "info * on (pod) info").await.unwrap();
     assert_eq!(engine.metrics().broadcast_joins.get(), 0, "a join that fits stays on the coordinator");
 }
@@ -191,7 +182,7 @@ async fn a_side_that_is_too_large_to_send_fails_with_the_limit_of_the_first_atte
         source.append(&LabelSet::from_pairs([("__name__", "m"), ("i", &noise)]), [Sample { ts: 0, value: 1.0 }]);
     }
     let options = EngineOptions { max_samples: 300, ..EngineOptions::default() };
-    let engine = over_nodes(&source, 2, u32::MAX, options);
+    let engine = over_nodes(&source, 2, options);
 
     let outcome = engine.instant(&TenantId::anonymous(), "sum(m + abs(m))", 0, QueryOptions::default()).await;
     assert!(matches!(outcome, Err(QueryError::TooManySamples { .. })), "{:?}", outcome.err());
@@ -209,7 +200,7 @@ async fn the_sides_that_earlier_time_slices_have_sent_do_not_count_against_the_l
         source.append(&LabelSet::from_pairs([("__name__", "many"), ("pod", pod)]), [Sample { ts: 0, value: 3.0 }]);
     }
     let small = EngineOptions { memory_limit: MEMORY_LIMIT, ..EngineOptions::default() };
-    let engine = over_nodes(&source, 2, u32::MAX, small);
+    let engine = over_nodes(&source, 2, small);
     let single = alone(source, EngineOptions::default());
 
     // Each of the 20 slices is charged for three copies of 200 kB.

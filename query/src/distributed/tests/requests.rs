@@ -1,6 +1,6 @@
 //! Counts what a distributed query costs without bundles: requests to workers, and their waits for read indexes.
 
-use pharos_model::{Feature, Schedule};
+use pharos_model::Schedule;
 use pharos_storage::select::PartitionReader;
 
 use super::*;
@@ -9,6 +9,11 @@ use crate::source::{Local, Readers};
 use crate::testing::stores::Stores;
 
 const ROUND_TRIP: Duration = Duration::from_millis(100);
+
+/// Returns options with which a query sends no bundles, because it is known to be large.
+fn unbundled() -> QueryOptions {
+    QueryOptions { broadcasts_joins: true, ..QueryOptions::default() }
+}
 
 /// Real partitions that count how often a node would request read indexes.
 #[derive(Debug)]
@@ -38,10 +43,6 @@ struct CountedTransport {
 
 #[async_trait]
 impl Transport for CountedTransport {
-    fn protocol(&self) -> u32 {
-        Feature::SmallFragments.since() - 1
-    }
-
     async fn call(&self, _: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         Ok(self.worker.respond(&request).await)
     }
@@ -69,10 +70,10 @@ async fn a_worker_gets_one_request_per_selector_and_waits_once_per_query_or_batc
 
     // The results cache checks for changes before this query runs.
     let range = QueryRange { start_ms: 0, end_ms: 100_000, step: Duration::from_secs(10) };
-    engine.range(&tenant, "m / on () group_left sum(m offset 1s)", range, QueryOptions::default()).await.unwrap();
+    engine.range(&tenant, "m / on () group_left sum(m offset 1s)", range, unbundled()).await.unwrap();
     assert_eq!(cost(), [2, 1]);
     // Both sides of this join arrive at once.
-    engine.instant(&tenant, "sum(m) / sum(m offset 1s)", 5_000, QueryOptions::default()).await.unwrap();
+    engine.instant(&tenant, "sum(m) / sum(m offset 1s)", 5_000, unbundled()).await.unwrap();
     assert_eq!(cost(), [2, 1]);
 
     for (shared_scans, expected) in [(None, [5, 5]), (Some(engine.shared_scans()), [3, 1])] {
@@ -83,7 +84,7 @@ async fn a_worker_gets_one_request_per_selector_and_waits_once_per_query_or_batc
             ("1 + sum(m)", 191.0),
             ("count(max(m))", 1.0),
         ] {
-            let options = QueryOptions { shared_scans: shared_scans.clone(), ..QueryOptions::default() };
+            let options = QueryOptions { shared_scans: shared_scans.clone(), ..unbundled() };
             let Value::Vector(found) = engine.instant(&tenant, text, 0, options).await.unwrap().value else { panic!() };
             assert_eq!(found[0].point, Point::Float(expected));
         }
@@ -106,7 +107,7 @@ async fn the_selectors_of_joins_share_a_round_trip_up_to_the_limit() {
 
     for (queries, is_one_round_trip) in [(8, true), (9, false), (1, true)] {
         let began = tokio::time::Instant::now();
-        let running = (0..queries).map(|_| engine.instant(&tenant, text, 10, QueryOptions::default()));
+        let running = (0..queries).map(|_| engine.instant(&tenant, text, 10, unbundled()));
         for outcome in futures::future::join_all(running).await {
             assert_eq!(outcome.unwrap().value, expected);
         }
@@ -128,11 +129,10 @@ async fn only_the_workers_that_may_match_get_a_fragment() {
     let local = alone(source.clone(), EngineOptions::default());
     let check = async |text: &str, fragments: usize| {
         let tenant = TenantId::anonymous();
-        let options = QueryOptions::default;
         let range = QueryRange { start_ms: 0, end_ms: 100_000, step: Duration::from_secs(10) };
         let run = async |engine: &Engine| {
-            let instant = engine.instant(&tenant, text, 0, options()).await.unwrap().value;
-            (instant, engine.range(&tenant, text, range, options()).await.unwrap().value)
+            let instant = engine.instant(&tenant, text, 0, unbundled()).await.unwrap().value;
+            (instant, engine.range(&tenant, text, range, unbundled()).await.unwrap().value)
         };
         assert_eq!(run(&engine).await, run(&local).await, "{text}");
         assert_eq!(transport.streams.swap(0, Ordering::Relaxed), 2 * fragments, "{text}");

@@ -12,8 +12,7 @@ use pharos_cluster::node::{PartitionRestart, RestartError};
 use pharos_cluster::status::{ClusterStatus, PartitionState};
 use pharos_gossip::Gossip;
 use pharos_maintenance::open_error::OpenError;
-use pharos_model::{Feature, NodeId, PartitionId};
-use pharos_query::Resolution;
+use pharos_model::{NodeId, PartitionId};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::peers::client;
 use pharos_replica::{empty_message, peer_request};
@@ -111,16 +110,6 @@ impl Node {
             self.cluster.commit_restart(restart).await?;
         }
         Ok(())
-    }
-
-    /// Returns whether all nodes support downsampled files.
-    pub fn has_downsampled(&self) -> bool {
-        self.cluster.supports(Feature::Downsampling)
-    }
-
-    /// Returns the resolution at which rules and their backtests read.
-    pub(crate) fn rule_resolution(&self) -> Resolution {
-        if self.cluster.supports(Feature::RawFirstResolution) { Resolution::RawFirst } else { Resolution::Raw }
     }
 
     /// Publishes the report of this node's configuration to its peers, and its short form through gossip.

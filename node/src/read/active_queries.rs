@@ -19,12 +19,8 @@ use crate::App;
 enum ActiveQueriesRequest {
     List,
     Cancel(u64),
-    /// Older releases reject this variant and the following ones.
     Slow,
-    Usage {
-        tenant: String,
-        metric: String,
-    },
+    Usage { tenant: String, metric: String },
 }
 peer_request!(ActiveQueriesRequest: Download(ActiveQueries) -> ActiveQueriesResponse);
 

@@ -105,8 +105,7 @@ impl ClusterPartitions {
 
 #[async_trait]
 impl AllPartitions for ClusterPartitions {
-    /// In a cluster that has never changed, a storage node leaves a missing replica to another worker. The nodes may
-    /// then be of a release that cannot copy heads.
+    /// In a cluster that has never changed, a storage node leaves a missing replica to another worker.
     fn reads_in_place(&self, partition: PartitionId) -> bool {
         if let Some(outage) = &self.outage {
             return outage.is_local(partition);

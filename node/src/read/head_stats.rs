@@ -57,13 +57,7 @@ impl HeadStatsTotals {
         add(&mut self.value_bytes_by_label, index.value_bytes_by_label);
         add(&mut self.series_by_pair, index.series_by_pair);
 
-        // Nodes of older releases report only counts.
-        let counts = |(name, count)| LabelValues { name, count, ..LabelValues::default() };
-        let labels = match index.label_values.is_empty() {
-            true => index.values_by_label.into_iter().map(counts).collect(),
-            false => index.label_values,
-        };
-        for LabelValues { name, count, distinct } in labels {
+        for LabelValues { name, count, distinct } in index.label_values {
             let values = self.values_by_label.entry(name).or_default();
             values.most = values.most.max(count);
             values.sum += count;
@@ -106,8 +100,10 @@ mod tests {
     use super::*;
 
     fn part(values: &[(&str, u64)]) -> HeadStats {
-        let values_by_label = values.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect();
-        HeadStats { index: IndexStats { values_by_label, ..IndexStats::default() }, ..HeadStats::default() }
+        let label =
+            |&(name, count): &(&str, u64)| LabelValues { name: name.to_owned(), count, ..LabelValues::default() };
+        let label_values = values.iter().map(label).collect();
+        HeadStats { index: IndexStats { label_values, ..IndexStats::default() }, ..HeadStats::default() }
     }
 
     #[test]

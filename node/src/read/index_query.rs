@@ -52,9 +52,9 @@ pub(crate) enum IndexQuery {
     HeadStats,
     /// The newest sample of each series that is not stale.
     Newest,
-    /// The number of series in the heads by label, for the given names or for all. Added in protocol version 7.
+    /// The number of series in the heads by label, for the given names or for all.
     LabelCounts(Option<Vec<String>>),
-    /// The bytes of each metric in data files, whatever the matchers. Added in protocol version 8.
+    /// The bytes of each metric in data files, whatever the matchers.
     StoredBytes,
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::scope::TENANT_LABEL;
-use pharos_model::{Exemplar, Feature, LabelSet, ReadScope, StringList};
+use pharos_model::{Exemplar, LabelSet, ReadScope, StringList};
 use pharos_query::QueryError;
 use pharos_replica::off_thread;
 
@@ -23,19 +23,9 @@ impl Node {
         ScopedIndex { node: self, scope }
     }
 
-    /// Returns the scope with the limits of its tenants, as far as all nodes can apply them.
+    /// Returns the scope with the limits of its tenants.
     pub fn limit_reads(&self, scope: ReadScope) -> ReadScope {
-        let mut scope = self.limits().limit_reads(scope);
-        if let Some(&strictest) = scope.oldest_ms.values().max()
-            && !self.cluster.supports(Feature::TenantLookbacks)
-        {
-            scope.oldest_ms = scope.tenants().iter().map(|part| (part.tenant.clone(), strictest)).collect();
-        }
-        scope
-    }
-
-    pub fn has_scoped_reads(&self) -> bool {
-        self.cluster.supports(Feature::ScopedReads)
+        self.limits().limit_reads(scope)
     }
 }
 

@@ -50,10 +50,6 @@ impl SqlCaller {
 
     fn output(self, text: String, rows_max: usize, format: Option<Format>) -> Result<Output, QueryError> {
         let app = Arc::clone(&self.app);
-        // Scans of tables came with the same protocol version as scopes.
-        if !app.node.has_scoped_reads() {
-            return Err(QueryError::Execution("upgrade all nodes before you use SQL".to_owned()));
-        }
         self.check(&text, 0)?;
         let options = QueryOptions { scope: Some(self.scope.clone()), reader: Reader::Sql, ..self.options.clone() };
         let tenant = self.scope.first().clone();

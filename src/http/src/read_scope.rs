@@ -40,9 +40,6 @@ impl FromRequestParts<HttpState> for ScopeOrView {
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Self, ApiError> {
         let scope = Authorized::from_request_parts(parts, state).await?.scope()?;
-        if scope.is_cross_tenant() && !state.app.node.has_scoped_reads() {
-            return Err(ApiError::bad_data("X-Scope-OrgID: upgrade all nodes before you read several tenants"));
-        }
         let view = state.app.views.get(scope.first().as_str());
         let scope = without_usage_series(scope, view.as_deref().map(|view| view.label.as_str()));
         Ok(Self(state.app.node.limit_reads(scope)))

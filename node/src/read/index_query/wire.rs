@@ -124,9 +124,7 @@ pub(crate) struct WireStats {
     values_by_label: WireCounts,
     value_bytes_by_label: WireCounts,
     series_by_pair: WireCounts,
-    /// For each label, its name, its number of values and the hashes of some of them. Nodes older than protocol version
-    /// 6 omit this.
-    #[serde(default)]
+    /// For each label, its name, its number of values and the hashes of some of them.
     label_values: Vec<(String, u64, Vec<u64>)>,
 }
 

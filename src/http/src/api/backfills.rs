@@ -23,7 +23,7 @@ pub(super) async fn create(
     start(&app, authorized.tenant()?, &params, BackfillMode::Fill).await
 }
 
-/// This has its own route, because a node of an older release would ignore a parameter and store the samples of a preview.
+/// Starts a job that replaces stored samples, or with `dry_run` one that only counts them.
 pub(super) async fn replace(
     State(app): State<Arc<App>>,
     authorized: Authorized,

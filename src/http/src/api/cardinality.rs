@@ -72,9 +72,6 @@ async fn count(
     range: TimeRange,
     names: Option<&[String]>,
 ) -> Result<(LabelCounts, Arc<Account>), ApiError> {
-    if !app.node.has_scoped_reads() {
-        return Err(ApiError::new(ErrorType::Unavailable, "upgrade all nodes before you count series by label"));
-    }
     let index = app.node.scoped(scope);
     app.lookups
         .run(scope.first(), |memory| index.label_counts(names, request(scope, matchers, range, memory)))

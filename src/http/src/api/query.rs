@@ -178,13 +178,8 @@ pub(super) fn options(params: &Params, headers: &HeaderMap) -> Result<(QueryOpti
 /// Returns the resolution to read, from the `resolution` parameter or from Thanos' `max_source_resolution`.
 pub(super) fn resolution(app: &App, params: &Params) -> Result<Resolution, ApiError> {
     let given = ["resolution", "max_source_resolution"].into_iter().find_map(|name| Some((name, params.get(name)?)));
-    let wanted = match given {
-        Some((name, text)) => {
-            text.parse().map_err(|error: UnknownResolution| ApiError::invalid_parameter(name, error))?
-        }
-        None => app.flags.query_resolution,
-    };
-    Ok(if app.node.has_downsampled() { wanted } else { Resolution::Raw })
+    let Some((name, text)) = given else { return Ok(app.flags.query_resolution) };
+    text.parse().map_err(|error: UnknownResolution| ApiError::invalid_parameter(name, error))
 }
 
 fn use_start_timestamps(headers: &HeaderMap) -> Result<Option<bool>, ApiError> {

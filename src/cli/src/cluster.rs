@@ -178,9 +178,8 @@ async fn status(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCod
         print_line(format_args!("{data:#}"))?;
     } else {
         let all = matches.get_flag("partitions");
-        // Older servers do not report this field.
         let differences: Vec<Difference> =
-            serde_json::from_value(data["config_differences"].clone()).unwrap_or_default();
+            serde_json::from_value(data["config_differences"].clone()).context("cannot parse the response")?;
         print_line(table::show(&read(data.clone())?, &differences, all))?;
         retention::describe_growth(&data["retention"]).into_iter().try_for_each(print_line)?;
     }

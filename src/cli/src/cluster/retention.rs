@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::{ArgMatches, Command};
 use serde_json::Value;
 
@@ -35,10 +35,6 @@ pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
     let output = Output::of(matches);
     let report = client.get("status/cluster?growth=true").await?["data"]["retention"].take();
-    if report.is_null() {
-        bail!("this node runs a release in which each node has its own retention: use the --url of an upgraded node");
-    }
-
     if command == "status" {
         output.result(&report, describe(&report))?;
         return Ok(ExitCode::SUCCESS);
@@ -66,7 +62,7 @@ fn describe(report: &Value) -> String {
     }
     let unreported = names(&report["unreported"]);
     if !unreported.is_empty() {
-        lines.push(format!("unknown on {unreported}: nodes of an older release delete by their own settings"));
+        lines.push(format!("not reported yet by {unreported}"));
     }
     lines.push(report["change"]["summary"].as_str().unwrap_or("no change is announced").to_owned());
     lines.join("\n")

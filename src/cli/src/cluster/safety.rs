@@ -7,7 +7,6 @@ use anyhow::Context;
 use clap::ArgMatches;
 use http::StatusCode;
 use pharos_cluster::status::{ClusterStatus, NodeName};
-use pharos_model::Feature;
 use pharos_model::causes::with_causes;
 use pharos_model::duration::format_ms;
 
@@ -39,10 +38,7 @@ pub(super) async fn can_stop(client: &Client, matches: &ArgMatches) -> anyhow::R
         Err(error) => return Err(error.into()),
     };
 
-    let node: NodeName = serde_json::from_value(data["node"].clone())
-        .context("the server is of an older release: use `pharos cluster status`")?;
-    let protocol = read(data)?.nodes.iter().find(|member| member.id == node).and_then(|member| member.protocol);
-    let has_leases = protocol.is_some_and(|protocol| Feature::StopLeases.is_in(protocol));
+    let node: NodeName = serde_json::from_value(data["node"].clone()).context("cannot parse the response")?;
     let after = "stopping the node now would cost a quorum, or it could not start again".to_owned();
     let timeout = matches.get_one::<Duration>("timeout").copied();
     let waiting = Wait { client, output, timeout, revision: 0, after };
@@ -50,7 +46,7 @@ pub(super) async fn can_stop(client: &Client, matches: &ArgMatches) -> anyhow::R
     let skips_start_check =
         matches.get_flag("skip-start-check") || std::env::var(SKIP_START_CHECK_VARIABLE).is_ok_and(|it| it == "1");
     let request = StopRequest { client, node, skips_start_check };
-    match matches.get_one::<Duration>("lease").filter(|_| has_leases) {
+    match matches.get_one::<Duration>("lease") {
         Some(&lease) => waiting.until(async || Ok(Some(request.take_lease(lease).await?))).await,
         None => waiting.until(async || Ok(Some(request.ask().await?))).await,
     }

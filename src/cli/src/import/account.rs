@@ -32,8 +32,6 @@ pub(super) struct Refusal {
 pub(super) enum Flaw {
     #[error("it is damaged: {0}")]
     Damaged(String),
-    #[error("downsampled native histograms are imported only once all nodes are upgraded")]
-    HistogramsBeforeUpgrade,
     #[error("its downsampled native histograms are left out, because it has floats too")]
     HistogramsBesideFloats,
     #[error("its native histograms are left out {0}, because Thanos has not kept their values after a counter reset")]
@@ -143,7 +141,7 @@ impl Flaw {
     fn kind(&self) -> &'static str {
         match self {
             Self::Damaged(_) => "damaged series",
-            Self::HistogramsBeforeUpgrade | Self::HistogramsBesideFloats => "series of downsampled native histograms",
+            Self::HistogramsBesideFloats => "series of downsampled native histograms",
             Self::HistogramsAfterReset(_) => "series of downsampled native histograms with resets",
             Self::Collision(_) | Self::OtherImport(_) => "series with the labels of another",
             Self::UnclearLabel(_) => "series with an unclear replica label",

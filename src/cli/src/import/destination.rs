@@ -39,12 +39,12 @@ impl Destination {
         let response = retried(async || self.client.get(&path).await).await;
         let mut response = response.map_err(|error| match error {
             ClientError::NotJson { status: http::StatusCode::NOT_FOUND, .. } => {
-                older_release("it has no /api/v1/import")
+                incompatible_server("it has no /api/v1/import")
             }
             other => other,
         })?;
         let data = response["data"].take();
-        serde_json::from_value(data).map_err(older_release)
+        serde_json::from_value(data).map_err(incompatible_server)
     }
 
     /// Returns whether the cluster has targets, and had samples of `up` at the end of the newest block without it.
@@ -113,7 +113,7 @@ fn seconds(ms: TimestampMs) -> String {
     (ms as f64 / 1000.0).to_string()
 }
 
-pub(super) fn older_release(reason: impl std::fmt::Display) -> ClientError {
+pub(super) fn incompatible_server(reason: impl std::fmt::Display) -> ClientError {
     let text = format!(
         "the server runs a different release or is not Pharos ({reason}): use `pharos import` from the server's release"
     );

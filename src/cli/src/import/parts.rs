@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pharos_maintenance::import_part::{PartBuilder, PartHeader};
 use pharos_model::{BlockSpan, Layout, TenantId, TimeRange};
-use pharos_storage::manifest::{ImportPosition, ProgressKind};
+use pharos_storage::manifest::ImportPosition;
 use pharos_tsdb_block::{BlockError, BlockFiles, Segments, SeriesRef};
 
 use super::naming::Naming;
@@ -89,8 +89,6 @@ pub(super) struct Parts {
     /// The position at which the next part starts. It names a series by its reference, because a run with other times
     /// selects other series.
     next: ImportPosition,
-    /// Whether an empty part must first take the recorded position back to the start.
-    rewinds: bool,
 }
 
 impl Parts {
@@ -101,17 +99,12 @@ impl Parts {
         series: Arc<[Selected]>,
         piece: Piece,
     ) -> Self {
-        let resumed = piece.position.filter(|_| piece.kind != ProgressKind::Provisional);
-        let next = resumed.unwrap_or(ImportPosition { until_ms: piece.span.start_ms, series: 0 });
-        let rewinds = resumed != piece.position;
-        Self { source, segments, partition, series, piece, next, rewinds }
+        let next = piece.position.unwrap_or(ImportPosition { until_ms: piece.span.start_ms, series: 0 });
+        Self { source, segments, partition, series, piece, next }
     }
 
     /// Returns the next part, or `None` after the last one. This blocks on CPU work and file reads.
     pub(super) fn cut(&mut self) -> Result<Option<Bytes>, BlockError> {
-        if std::mem::take(&mut self.rewinds) {
-            return Ok(Some(self.finish(PartBuilder::default(), self.piece.span)));
-        }
         let window_ms = PartSize::at_resolution(self.source.resolution_ms).window_ms;
         let end_ms = self.piece.span.end_ms;
         while self.next.until_ms < end_ms {

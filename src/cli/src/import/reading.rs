@@ -37,8 +37,6 @@ pub(super) struct OpenBlock<'a> {
     pub read: Spans,
     /// The times that a release up to 0.2.0 has imported.
     pub earlier: Spans,
-    /// Whether the cluster stores downsampled native histograms.
-    pub takes_histograms: bool,
 }
 
 #[derive(Debug)]
@@ -165,9 +163,7 @@ impl Content {
             return;
         }
 
-        self.omission = if !block.takes_histograms {
-            Some(Flaw::HistogramsBeforeUpgrade)
-        } else if windows.has_floats() {
+        self.omission = if windows.has_floats() {
             Some(Flaw::HistogramsBesideFloats)
         } else {
             self.has_native_counter = self.is_taken_for_counter;

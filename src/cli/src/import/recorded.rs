@@ -41,7 +41,6 @@ pub(super) struct Variant<'a> {
 #[derive(Clone, Debug)]
 pub(super) struct Piece {
     pub name: String,
-    pub kind: ProgressKind,
     pub span: BlockSpan,
     /// The position that the cluster has recorded.
     pub position: Option<ImportPosition>,
@@ -91,7 +90,7 @@ impl<'a> Recorded<'a> {
             });
             let span = resumed.map_or(rest, |(name, _)| name.span);
             let name = ProgressName { block: &self.name_of(variant, span), kind, span }.encode();
-            Piece { name, kind, span, position: resumed.map(|(_, position)| *position) }
+            Piece { name, span, position: resumed.map(|(_, position)| *position) }
         };
         wanted.without(&stored).iter().map(piece).collect()
     }

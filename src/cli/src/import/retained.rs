@@ -1,7 +1,7 @@
 //! Decides at which resolution the retention of a cluster keeps each time of a block.
 
 use pharos_maintenance::import::ImportState;
-use pharos_model::{BlockSpan, Feature, TimestampMs};
+use pharos_model::{BlockSpan, TimestampMs};
 use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::manifest::ProgressKind;
 
@@ -24,8 +24,7 @@ impl Retained<'_> {
         let kept = self.state.kept_from;
         match RESOLUTIONS_MS.iter().position(|known_ms| *known_ms == resolution_ms) {
             None => since(kept.longest_ms.max(kept.default_ms)),
-            Some(at) if self.state.supports(Feature::DownsampledImports) => since(kept.downsampled_ms[at]),
-            Some(_) => Spans::default(),
+            Some(at) => since(kept.downsampled_ms[at]),
         }
     }
 
@@ -60,9 +59,6 @@ impl Retained<'_> {
 
     /// Describes the selected samples of a block that are kept at no resolution, if there are any.
     pub(super) fn shortfall(&self, planned: &PlannedBlock) -> Option<String> {
-        if !planned.is_raw() && !self.state.supports(Feature::DownsampledImports) {
-            return None;
-        }
         let kept = self.supplied_by(planned).with(&self.in_coarser(planned));
         // The finest block of a time speaks for it.
         let until = time(self.plan.finest_times(planned).without(&kept).iter().last()?.end_ms);

@@ -5,8 +5,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use pharos_maintenance::import::{DOWNSAMPLED_UNSUPPORTED, ImportState};
-use pharos_model::Feature;
+use pharos_maintenance::import::ImportState;
 use pharos_storage::manifest::ProgressKind;
 use pharos_tsdb_block::crc32c;
 
@@ -18,7 +17,7 @@ use super::naming::Naming;
 use super::other_imports::OtherImports;
 use super::outcome::{Outcome, failure};
 use super::parts::PartSource;
-use super::plan::{GAP_MIN_MS, Plan, PlannedBlock};
+use super::plan::{Plan, PlannedBlock};
 use super::progress::Progress;
 use super::ranks::{Ranked, ranks};
 use super::reading::{OpenBlock, assign_roles};
@@ -227,8 +226,7 @@ impl<'a> Session<'a> {
         let ends = wanted.iter().chain(eras).flat_map(|span| [span.start_ms, span.end_ms]);
         let basis = Basis::new(ends.chain(recorded.cuts()));
         let files = Arc::new(files);
-        let takes_histograms = state.supports(Feature::ImportedHistograms);
-        Ok(Some(OpenBlock { at, planned, files, naming, basis, rank: 0, wanted, read, earlier, takes_histograms }))
+        Ok(Some(OpenBlock { at, planned, files, naming, basis, rank: 0, wanted, read, earlier }))
     }
 
     /// Fails with the reason if an earlier run has made a choice with which samples of this one would count twice.
@@ -340,10 +338,6 @@ impl<'a> Session<'a> {
         if let Some(failure) = failure {
             return Outcome::incomplete(failure);
         }
-        let is_needed = !self.plan.finest_times(planned).at_least(GAP_MIN_MS).is_empty();
-        if !planned.is_raw() && is_needed && !state.supports(Feature::DownsampledImports) {
-            return Outcome::incomplete(format!("not imported: {DOWNSAMPLED_UNSUPPORTED}"));
-        }
 
         let series = account.counts();
         let message = if !is_wanted {
@@ -366,9 +360,7 @@ impl<'a> Session<'a> {
     /// Returns why an imported block is no longer complete. Under a size limit, later blocks displace earlier ones.
     async fn loss(&self, planned: &PlannedBlock, records: &Records) -> Result<Option<String>, ClientError> {
         let state = self.destination.state(&planned.block.meta.ulid, 0).await?;
-        if state.progress.is_some()
-            && !records.is_subset(&Recorded::new(planned, &state).records(&planned.span().into()))
-        {
+        if !records.is_subset(&Recorded::new(planned, &state).records(&planned.span().into())) {
             let advice = format!("check the retention, which is {}, and import again", state.retention);
             return Ok(Some(format!("samples of its time were deleted during the import: {advice}")));
         }
@@ -379,8 +371,7 @@ impl<'a> Session<'a> {
 /// Returns what each of the `wanted` times of a block is stored as.
 fn kinds(retained: Retained<'_>, planned: &PlannedBlock, wanted: &Spans) -> Vec<(ProgressKind, Spans)> {
     if planned.is_raw() {
-        let is_maintained = retained.state.supports(Feature::ImportProgress);
-        return vec![(if is_maintained { ProgressKind::Raw } else { ProgressKind::Provisional }, wanted.clone())];
+        return vec![(ProgressKind::Raw, wanted.clone())];
     }
     let mut finer = Spans::default();
     if planned.resolution_ms() == ProgressKind::FiveMinutes.resolution_ms() {

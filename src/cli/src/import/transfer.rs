@@ -10,7 +10,7 @@ use pharos_model::{BlockSpan, Layout, Layouts};
 use pharos_storage::manifest::ProgressKind;
 use pharos_tsdb_block::BlockError;
 
-use super::destination::{Destination, older_release};
+use super::destination::{Destination, incompatible_server};
 use super::parts::{PartSize, PartSource, Parts, Selected};
 use super::plan::PlannedBlock;
 use super::progress::Progress;
@@ -71,7 +71,7 @@ impl Transfer<'_> {
     /// Returns what has to be sent for `wanted` to be stored.
     fn missing(&self, state: &ImportState, kind: ProgressKind, wanted: &Spans) -> Result<Vec<Missing>, ClientError> {
         let layouts = state.layouts(&self.destination.tenant);
-        let layouts = layouts.ok_or_else(|| older_release("invalid partitions of the tenant"))?;
+        let layouts = layouts.ok_or_else(|| incompatible_server("invalid partitions of the tenant"))?;
         let recorded = Recorded::new(self.planned, state);
         let mut missing = Vec::new();
         for (span, layout) in spans_by_layout(&layouts, self.planned.span()) {
@@ -93,27 +93,13 @@ impl Transfer<'_> {
     ) -> Result<(), TransferError> {
         let resolution_ms = self.planned.resolution_ms();
         let at_once = BYTES_AT_ONCE / PartSize::at_resolution(resolution_ms).bytes;
-        for (layout, mut pieces) in self.missing(state, kind, wanted)? {
-            if kind == ProgressKind::Provisional {
-                self.look_up_positions(&mut pieces).await?;
-            }
+        for (layout, pieces) in self.missing(state, kind, wanted)? {
             let mut series = self.source.by_partition(self.series, &self.destination.tenant, &layout)?;
             let sending = pieces.into_iter().map(|(partition, pieces)| {
                 let series = std::mem::take(&mut series[usize::from(partition)]);
                 self.send_partition(partition, series.into(), pieces)
             });
             stream::iter(sending).buffer_unordered(at_once).try_collect::<()>().await?;
-        }
-        Ok(())
-    }
-
-    /// Asks for each piece by name, because a node of an earlier release cannot list the progress of a block.
-    async fn look_up_positions(&self, all: &mut [(u16, Vec<Piece>)]) -> Result<(), ClientError> {
-        for (partition, pieces) in all {
-            for piece in pieces {
-                let positions = self.destination.state(&piece.name, 0).await?.positions;
-                piece.position = positions.get(usize::from(*partition)).copied().flatten().map(Into::into);
-            }
         }
         Ok(())
     }

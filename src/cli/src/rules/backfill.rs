@@ -38,15 +38,11 @@ struct Job {
     failed_evaluations: u64,
     rule_error: String,
     error: String,
-    /// Nodes of older releases send none of these fields.
-    #[serde(default)]
     skipped_evaluations: u64,
-    #[serde(default)]
     skipped: Vec<SkippedPeriod>,
-    #[serde(default)]
-    mode: Option<String>,
-    #[serde(default)]
+    mode: String,
     changes: Vec<RuleChanges>,
+    /// Release 0.3.0 omits this.
     #[serde(default)]
     removed_series: BTreeMap<String, u64>,
 }
@@ -211,7 +207,7 @@ async fn follow(client: &Client, id: &str, matches: &ArgMatches) -> anyhow::Resu
         eprint_line("To compute such times anyway, see the options in `pharos rules backfill --help`.");
     }
 
-    if job.mode.as_deref().is_some_and(|mode| mode != "fill") && !Output::of(matches).is_json() {
+    if job.mode != "fill" && !Output::of(matches).is_json() {
         print_changes(&job)?;
     }
     Ok(job)
@@ -255,10 +251,8 @@ fn print_jobs(data: &Value, matches: &ArgMatches) -> anyhow::Result<()> {
     let row = |job: Job| {
         let percent = job.percent();
         let error = if job.error.is_empty() { job.rule_error } else { job.error };
-        let file = match job.mode.filter(|mode| mode != "fill") {
-            Some(mode) => format!("{} ({mode})", job.file).trim_start().to_owned(),
-            None => job.file,
-        };
+        let file =
+            if job.mode == "fill" { job.file } else { format!("{} ({})", job.file, job.mode).trim_start().to_owned() };
         [job.id, file, job.state, percent, time(job.filled_until), job.samples.to_string(), error]
     };
     let table =

@@ -230,12 +230,7 @@ impl Node {
     /// Returns the placement and channels that queries use to reach other nodes, or `None` on a standalone node.
     pub fn workers(&self) -> Option<(Arc<dyn Placement>, Arc<dyn Channels>)> {
         self.member.as_ref()?;
-        let channels = read::workers::channels(
-            self.id(),
-            self.worker.clone(),
-            self.local.locator.peers().clone(),
-            self.cluster.clone(),
-        );
+        let channels = read::workers::channels(self.id(), self.worker.clone(), self.local.locator.peers().clone());
         Some((Arc::new(WorkerPlacement(self.local.locator.clone())), channels))
     }
 

@@ -13,8 +13,8 @@ use pharos_alertmanager::alertmanager::DryRun;
 use pharos_memory::{Account, MemoryKind};
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{ReadScope, TenantId, TimeRange};
-use pharos_query::QueryOptions;
 use pharos_query::engine::QueryOrigin;
+use pharos_query::{QueryOptions, Resolution};
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::Rule;
 use pharos_rules::replay::{Coverage, Plan, Replay, ReplayError, Request};
@@ -76,7 +76,7 @@ impl Backtest {
             let options = QueryOptions {
                 scope: Some(scope),
                 origin: Some(self.origin.clone()),
-                resolution: app.node.rule_resolution(),
+                resolution: Resolution::RawFirst,
                 ..QueryOptions::default()
             };
             let history = ClusterHistory::new(app, self.tenant.clone(), options);

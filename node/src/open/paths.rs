@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use pharos_cluster::node::RaftNode;
 use pharos_maintenance::open_error::OpenError;
 use pharos_model::Clock;
 use pharos_model::supervisor::Need;
@@ -48,20 +47,15 @@ impl ReadPath {
         let fetched_bytes_max = config.query_store_bytes_max.unwrap_or(u64::MAX);
         let source = Local::new(local.clone()).with_all_partitions(Arc::new(all));
         let source: Arc<dyn SeriesSource> = Arc::new(source.with_fetched_bytes_max(fetched_bytes_max));
-        let worker = worker(&source, &local.cluster, context)?;
+        let worker = worker(&source, context)?;
         Ok(Self { source, partial_reads, worker })
     }
 }
 
 /// Creates the worker that runs query fragments for this node and for others.
-fn worker(source: &Arc<dyn SeriesSource>, cluster: &Arc<RaftNode>, context: &NodeContext) -> Result<Worker, OpenError> {
-    let cluster = cluster.clone();
-    let worker_context = WorkerContext {
-        source: source.clone(),
-        clock: context.clock.clone(),
-        memory: context.memory.clone(),
-        protocol: Box::new(move || cluster.protocol()),
-    };
+fn worker(source: &Arc<dyn SeriesSource>, context: &NodeContext) -> Result<Worker, OpenError> {
+    let worker_context =
+        WorkerContext { source: source.clone(), clock: context.clock.clone(), memory: context.memory.clone() };
     let worker = Worker::at(worker_context, context.host.random_u64()?);
     context.registry.register(worker.collector())?;
     Ok(worker)

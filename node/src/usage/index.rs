@@ -54,10 +54,6 @@ impl<'a> Index<'a> {
         selector: Vec<Matcher>,
     ) -> BoxFuture<'a, Result<HashMap<String, u64>, QueryError>> {
         async move {
-            if !self.reads.node.has_scoped_reads() {
-                return Err(QueryError::Execution("upgrade all nodes before you count series by label".to_owned()));
-            }
-
             let scope = ReadScope::of(self.tenant.clone());
             let names = [label.to_owned()];
             let index = self.reads.node.scoped(&scope);

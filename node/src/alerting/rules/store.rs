@@ -16,7 +16,7 @@ use pharos_model::{LabelSet, Layout, Matcher, ReadScope, Sample, TenantId, TimeR
 use pharos_overload::Deadlines;
 use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::{QueryOrigin, Reader};
-use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement, Warning, WarningKind};
+use pharos_query::{Engine, QueryOptions, Resolution, SharedScans, Value, VectorElement, Warning, WarningKind};
 use pharos_replica::leader_costs::{RuleCosts, RuleGroupCost};
 use pharos_replica::outage::Outage;
 use pharos_rules::configured_group::ConfiguredGroup;
@@ -229,7 +229,7 @@ impl ClusterStore {
             shared_scans,
             origin,
             reader: Reader::Rule,
-            resolution: self.node.rule_resolution(),
+            resolution: Resolution::RawFirst,
             scope: self.scope(),
             requires_recent_remote: true,
             ..QueryOptions::default()

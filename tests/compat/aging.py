@@ -12,10 +12,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from cardinality import now_ms, send, start_cluster
+from cardinality import is_at_rest, now_ms, send, start_cluster
 from days import DAY_MS, HOUR_MS, MINUTE_MS
 from servers import Server, eventually, servers
-from small_tenants import is_at_rest
 from wire import field
 
 RETENTION_DAYS = 5

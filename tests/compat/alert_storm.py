@@ -23,7 +23,6 @@ from cramjam import snappy
 
 from cardinality import Watch, now_ms, series, start_cluster
 from servers import WRITE_HEADERS, Server, Servers, eventually, free_port, servers
-from small_tenants import cpu_seconds
 
 RULES = 10
 LARGE_RULES, LARGE_PODS = 100, 100
@@ -185,7 +184,7 @@ def measure(start: Callable[..., tuple[list[Server], list[Server]]], options: ar
         watches, probe = [Watch([it]) for it in processes], Probe(nodes)
         for thread in [*watches, probe]:
             thread.start()
-        began, cpu_before = time.monotonic(), [cpu_seconds(it) for it in processes]
+        began, cpu_before = time.monotonic(), [it.cpu_seconds() for it in processes]
         try:
             hold(0, lambda: len(receiver.names) >= LARGE_RULES if options.large_texts else len(receiver.firing) >= pod_count * RULES)
         finally:
@@ -196,7 +195,7 @@ def measure(start: Callable[..., tuple[list[Server], list[Server]]], options: ar
         for at, it in enumerate(processes):
             print(
                 f"  {it.command[0]}: {firing[at]:.0f} MiB, peak {watches[at].peak_mib:.0f} MiB, "
-                f"{cpu_seconds(it) - cpu_before[at]:.1f} s of CPU in {time.monotonic() - began:.0f} s"
+                f"{it.cpu_seconds() - cpu_before[at]:.1f} s of CPU in {time.monotonic() - began:.0f} s"
             )
             if recorded:
                 of_series, of_alert = ((new[at] - old[at]) * 2**20 / options.alerts for old, new in [(idle, recorded), (recorded, firing)])

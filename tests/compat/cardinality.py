@@ -60,6 +60,11 @@ def start_cluster(group: Servers, program: str, limit_mib: int, config: str = ""
     return [node.ready() for node in nodes]
 
 
+def is_at_rest(node: Server) -> bool:
+    status = node.data("/api/v1/status/cluster")
+    return all(len(partition["replicas"]) == 3 for partition in status["partitions"]) and status["left"]["leaders"] == 0
+
+
 class Watch(threading.Thread):
     """Records the peak memory of any node."""
 

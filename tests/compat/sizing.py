@@ -12,15 +12,15 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable
 
-from cardinality import now_ms, own_metric, send, start_cluster
+from cardinality import is_at_rest, now_ms, own_metric, send, start_cluster
 from servers import Server, eventually, servers
-from small_tenants import BLOCK_MS, is_at_rest
 from wire import field
 
 PARTITIONS = 24
 TARGETS = 240
 SERIES = 1200
 BLOCKS = 12
+BLOCK_MS = 2 * 3_600_000
 SHIP_SECONDS = 5
 PHASE_SECONDS = 60
 CHECKPOINTS_SECONDS = 10

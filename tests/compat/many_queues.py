@@ -11,8 +11,8 @@ import json
 import time
 
 from agents import start_nodes, summed, value_of
-from large_target import Target, scrape_config
 from servers import Server, eventually, servers
+from state_metrics import Target, scrape_config
 
 PUSHED_METRICS = "node_(cpu|memory|network)_.*"
 # The two scrapers see different values of most metrics, but not of these.

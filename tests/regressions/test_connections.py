@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
-from many_senders import write_through_a_kill
+from concurrent_writes import write_through_a_kill
 from mocks import Certificate
 from samples import ONE_PARTITION, compressed, metric, now, series, total
 from servers import COMMON_FLAGS, WRITE_HEADERS, Server, Servers, eventually

@@ -1,7 +1,7 @@
 """What a node keeps of the targets that other nodes scrape."""
 
 import pytest
-from foreign_targets import discover, labels_of, serving, start, wait_for_one_owner
+from discovered_targets import discover, labels_of, serving, start, wait_for_one_owner
 from servers import eventually
 
 TARGETS = 5_000

@@ -1,23 +1,15 @@
-#!/usr/bin/env python3
-"""Measures the memory that a node keeps for each target that another node scrapes, and how soon it takes all of them over.
+"""Lets three nodes with one partition discover many targets. A mock on loopback is the discovery service and every target."""
 
-Three nodes have one partition, so two of them own no target. A mock on loopback is the discovery service and every target.
-"""
-
-import argparse
 import json
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from servers import Server, Servers, eventually, free_port, servers
+from servers import Server, Servers, eventually, free_port
 
 LABELS = 23
-# jemalloc returns freed memory to the system within this time.
-SETTLING_SECONDS = 25
 SCRAPED = "prometheus_target_scrape_pool_targets"
 ELSEWHERE = "pharos_target_scrape_pool_targets_elsewhere"
 
@@ -110,32 +102,3 @@ def wait_for_one_owner(nodes: list[Server], count: int) -> list[Server]:
 
     eventually("one node scrapes all targets", is_settled, 300)
     return ordered
-
-
-def measure(group: Servers, program: str, kind: str, count: int) -> None:
-    with serving(count) as service:
-        nodes = start(group, program)
-        before = {node: node.memory_mib() for node in nodes}
-        discover(nodes, service.jobs(kind))
-        owner, *others = wait_for_one_owner(nodes, count)
-        time.sleep(SETTLING_SECONDS)
-        own, *foreign = (round((node.memory_mib() - before[node]) * 2**20 / count) for node in [owner, *others])
-
-        owner.kill()
-        killed = time.monotonic()
-        wait_for_one_owner(others, count)
-        print(f"{kind}: {own} bytes per own target, {foreign} per foreign one, taken over after {time.monotonic() - killed:.1f} s")
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("pharos")
-    parser.add_argument("--discovery", choices=["http", "kubernetes"], default="http")
-    parser.add_argument("--targets", type=int, default=20_000)
-    options = parser.parse_args()
-    with servers() as group:
-        measure(group, options.pharos, options.discovery, options.targets)
-
-
-if __name__ == "__main__":
-    main()

@@ -8,9 +8,13 @@ takes about eight minutes, and needs `pip install cramjam`.
 import argparse
 import random
 import re
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/compat"))
 
 from cardinality import is_at_rest, now_ms, own_metric, send, start_cluster
 from servers import Server, eventually, servers

@@ -7,9 +7,12 @@ begins. Needs `pip install cramjam`.
 
 import argparse
 import random
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/compat"))
 
 from cardinality import now_ms, start_cluster
 from cramjam import snappy

@@ -9,11 +9,14 @@ import argparse
 import asyncio
 import re
 import statistics
+import sys
 import tarfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/compat"))
 
 from agents import Agent, start_nodes, summed, value_of
 from cardinality import now_ms, series

@@ -7,10 +7,13 @@ limits by the middle third. The defaults take 15 minutes. Needs a release build 
 """
 
 import argparse
+import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/compat"))
 
 from cardinality import is_at_rest, now_ms, send, start_cluster
 from days import DAY_MS, HOUR_MS, MINUTE_MS

@@ -13,10 +13,13 @@ import re
 import resource
 import select
 import subprocess
+import sys
 import time
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/compat"))
 
 from blocks import encode_values, write_block
 from servers import Server, read_if_alive, servers

@@ -17,6 +17,14 @@ while read -r name; do
 	esac || fail "tests/main-features.txt lists $name, which does not exist."
 done <tests/main-features.txt
 
+# A script that no goal runs breaks unnoticed. keep_release.py is a step of a release, and checks nothing.
+for script in tests/compat/*.py; do
+	name="$(basename "$script" .py)"
+	[[ -x "$script" && "$name" != keep_release ]] || continue
+	grep -qF "$script" Makefile || sed -n '/^all_checks=(/,/^)/p' tests/compat/run.sh | grep -qw "$name" ||
+		fail "No goal runs $script. Add it to tests/compat/run.sh, or move it to benches/scripts."
+done
+
 # No goal runs doc tests, because looking for them compiles every crate again.
 sources -name '*.rs' | xargs awk '/^[ \t]*\/\/[\/!] *```/ && (open = !open) && !/```text$/ { print FILENAME ":" FNR; found = 1 } END { exit found }' ||
 	fail "This example would never run. Move it into a test, or mark it as text."

@@ -2,7 +2,7 @@
 # Installs the programs and packages that the tests need. `make peers` runs it, and the Makefile puts them on the PATH of the tests.
 #   tests/peers.sh         installs what `make test` and `make test-all` need
 #   tests/peers.sh --all   also installs what `make check-deploy` and `make jepsen` need
-#   tests/peers.sh --long  also installs Spark and the rest of Kubernetes, for `make test-long`
+#   tests/peers.sh --long  also installs Spark, the rest of Kubernetes and the peers of tests/compat, for `make test-long`
 # A failed step only prints a warning, and the tests that depend on it are skipped. With PHAROS_REQUIRE_PEERS=1 the script fails.
 # Debian packages are installed system-wide, which needs root. The web UI's packages go into ui/node_modules, and the rest into PEERS.
 set -uo pipefail
@@ -34,8 +34,9 @@ if [ "${1:-}" = --long ]; then
 	command -v java >/dev/null || debian_packages+=(default-jre-headless)
 	# Debian's containerd would replace the one that comes with Docker.
 	command -v containerd >/dev/null || debian_packages+=(containerd)
-	debian_packages+=(iptables)
-	python_packages+=(pyspark)
+	command -v mvn >/dev/null || debian_packages+=(maven)
+	debian_packages+=(iptables libzookeeper-java)
+	python_packages+=(kazoo opentelemetry-proto pyspark)
 fi
 
 # install_step WHAT COMMAND...: runs the command and shows its output only if it fails. `consequence` says what then happens.

@@ -16,7 +16,7 @@ from itertools import pairwise
 
 from servers import Server, Servers, eventually, free_port, servers
 
-MESSAGES = ["prometheus.WriteRequest", "io.prometheus.write.v2.Request"]
+VERSION_2 = {"protobuf_message": "io.prometheus.write.v2.Request"}
 
 
 def serve(nodes: list[Server]) -> int:
@@ -62,10 +62,11 @@ def start_nodes(run: Servers, options: argparse.Namespace) -> list[Server]:
 def start_prometheus(run: Servers, options: argparse.Namespace, port: int, replica: int) -> Server:
     targets = [{"targets": [f"127.0.0.1:{port}"], "labels": {"instance": str(at)}} for at in range(options.targets)]
     queue = {"batch_send_deadline": f"{min(5000, options.timeout * 1000 // 6)}ms"}
+    message = {} if replica == 0 or options.only_version_1 else VERSION_2
     config = {
         "global": {"scrape_interval": f"{options.interval}s", "external_labels": {"cluster": "pair", "__replica__": str(replica)}},
         "scrape_configs": [{"job_name": "target", "metrics_path": f"/{replica}", "static_configs": targets}],
-        "remote_write": [{"url": f"http://127.0.0.1:{port}/api/v1/push", "protobuf_message": MESSAGES[replica], "queue_config": queue}],
+        "remote_write": [{"url": f"http://127.0.0.1:{port}/api/v1/push", "queue_config": queue, **message}],
     }
     return run.prometheus(options.prometheus, config=json.dumps(config)).ready()
 
@@ -114,6 +115,7 @@ def main() -> None:
     parser.add_argument("--interval", type=int, default=15, help="the scrape interval, in seconds")
     parser.add_argument("--targets", type=int, default=20)
     parser.add_argument("--rounds", type=int, default=3, help="three rounds kill each node once")
+    parser.add_argument("--only-version-1", action="store_true", help="for a Prometheus that lacks remote write 2.0")
     options = parser.parse_args()
     calm_seconds = options.timeout + 2 * options.interval + 10
     with servers() as run:

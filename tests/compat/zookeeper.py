@@ -4,7 +4,7 @@
 Members are added, changed and removed, and ZooKeeper is occasionally killed. After each round, both a continuously
 running Pharos and `pharos check service-discovery` must have the targets that promtool finds.
 
-Needs `apt-get install zookeeper` and `pip install kazoo`.
+Needs `apt-get install libzookeeper-java` and `pip install kazoo`.
 """
 
 import argparse

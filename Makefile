@@ -34,13 +34,14 @@
 #
 # Longer checks
 #   make test-long RELEASED=FILE      Runs test-all with 300 seeds and the long tests, then simulate-rules, test-upgrade, test-kubernetes,
-#                         test-compat, jepsen-short and jepsen-disasters. The last three use a release build and time bounds, so the machine must be idle.
+#                         test-compat, test-soak, jepsen-short and jepsen-disasters. The last four use a release build and time bounds, so the machine must be idle.
 #                         PARTS="test-unit test-rest" runs only these goals, with the same settings.
 #   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from FILE, the binary of the previous release, to this version.
 #   make test-kubernetes RELEASED=FILE   Installs, upgrades, drains and scales the Helm chart on three kubelets in throwaway namespaces,
 #                         which needs root. FILE is the binary of COMMIT (b7aed4fe). PHAROS=FILE uses a binary that is already built.
 #   make test-compat      Runs the load tests and the comparisons with peers in tests/compat. ONLY="ha_pair jdbc" selects among them.
 #                         PHAROS=FILE uses a release build that already exists.
+#   make test-soak        Runs random queries on a release build with little memory for ten minutes, and checks their results and its memory.
 #   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
 #                         PHAROS=FILE uses a binary that is already built.
 #   make simulate         Runs SEEDS (300) clusters on simulated time and the model of the controller, in up to five minutes.
@@ -92,7 +93,7 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 # All debug builds share their compiled crates. That needs the same features, which depend on the selected packages and on whether
 # dev-dependencies are active. Commands therefore select `--workspace`, or `-p pharos`, whose dev-dependencies enable the same features.
 
-.PHONY: run demo debug release packages image dist check-deploy test test-long test-all test-unit test-features test-rest test-build test-node test-upgrade test-kubernetes test-compat test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-rules simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
+.PHONY: run demo debug release packages image dist check-deploy test test-long test-all test-unit test-features test-rest test-build test-node test-upgrade test-kubernetes test-compat test-soak test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-rules simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
 .PHONY: lint-crates test-features-node test-features-regressions test-rest-unit test-rest-integration test-rest-regressions
 
 DEBUG_NOTICE = This is the debug build, which is several times slower. Deploy the binary that `make release` builds.
@@ -139,9 +140,9 @@ test-all:
 
 test-long: peers-long
 	@SEEDS=$(or $(SEEDS),300) PHAROS_LONG_TESTS=1 AT_ONCE=1 PHAROS_RELEASED=$(abspath $(RELEASED)) \
-		tests/run.sh $(or $(PARTS),test-all simulate-rules test-upgrade test-kubernetes test-compat jepsen-short jepsen-disasters)
+		tests/run.sh $(or $(PARTS),test-all simulate-rules test-upgrade test-kubernetes test-compat test-soak jepsen-short jepsen-disasters)
 
-# No test runs `versus` or the other examples, so only the lints check them.
+# These tests run neither `versus` nor the other examples, so only the lints check them.
 test-build:
 	$(CARGO) build --workspace --tests --bin pharos --bin jepsen --example kubernetes
 
@@ -204,6 +205,10 @@ test-kubernetes: $(if $(PHAROS),,release)
 
 test-compat: $(if $(PHAROS),,release)
 	PHAROS=$(or $(PHAROS),$(DIST)/pharos) tests/compat/run.sh $(ONLY)
+
+test-soak:
+	$(CARGO) build --release --workspace --bin pharos --bin versus
+	$(TARGET)/release/versus --parts soak
 
 test-regressions: $(if $(PHAROS),,debug)
 	$(REGRESSIONS)

@@ -1,5 +1,8 @@
-//! Decodes text files in the encodings that users save them in: UTF-8 with or without a byte-order mark, and UTF-16,
-//! which Windows editors and shells write. All configuration files, target lists and rule files are decoded here.
+//! Decodes text files in the encodings that users save them in: UTF-8 with or without a byte-order mark, and UTF-16
+//! with one, which Windows editors and shells write. All configuration files, target lists and rule files are decoded
+//! here.
+
+use encoding_rs::{Encoding, UTF_8};
 
 /// The error for bytes that are not valid text. Lines and columns are 1-based.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -8,45 +11,36 @@ pub enum NotText {
     Utf8 { line: usize, column: usize, byte: u8 },
     #[error("the file starts as UTF-16 but is not valid UTF-16; save it as UTF-8")]
     Utf16,
+    #[error("the file has zero bytes, so it is binary, UTF-32, or UTF-16 without a byte-order mark; save it as UTF-8")]
+    ZeroByte,
 }
-
-const UTF8_MARK: [u8; 3] = [0xEF, 0xBB, 0xBF];
-const UTF16_MARK_LITTLE: [u8; 2] = [0xFF, 0xFE];
-const UTF16_MARK_BIG: [u8; 2] = [0xFE, 0xFF];
 
 /// Decodes the bytes and removes any byte-order mark. Line endings are unchanged.
-pub fn decode(mut bytes: Vec<u8>) -> Result<String, NotText> {
-    if let Some(rest) = bytes.strip_prefix(&UTF16_MARK_LITTLE) {
-        return utf16(rest, u16::from_le_bytes);
-    }
-    if let Some(rest) = bytes.strip_prefix(&UTF16_MARK_BIG) {
-        return utf16(rest, u16::from_be_bytes);
-    }
+pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
+    let (text, encoding, is_malformed) = UTF_8.decode(&bytes);
 
-    // UTF-8 text contains no zero bytes, so a zero next to the first character indicates UTF-16 without a byte-order
-    // mark.
-    match bytes.as_slice() {
-        [first, 0, ..] if *first != 0 => return utf16(&bytes, u16::from_le_bytes),
-        [0, second, ..] if *second != 0 => return utf16(&bytes, u16::from_be_bytes),
-        _ => {}
+    if text.contains('\0') {
+        Err(NotText::ZeroByte)
+    } else if !is_malformed {
+        Ok(text.into_owned())
+    } else if encoding == UTF_8 {
+        Err(locate_malformed_utf8(&bytes))
+    } else {
+        Err(NotText::Utf16)
     }
-
-    if bytes.starts_with(&UTF8_MARK) {
-        bytes.drain(..UTF8_MARK.len());
-    }
-
-    String::from_utf8(bytes).map_err(|error| {
-        let (good, bad) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
-        let good = String::from_utf8_lossy(good);
-        let last_line = good.rsplit('\n').next().unwrap_or_default();
-        let line = good.matches('\n').count() + 1;
-        NotText::Utf8 { line, column: last_line.chars().count() + 1, byte: bad[0] }
-    })
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
-    let (pairs, []) = bytes.as_chunks::<2>() else { return Err(NotText::Utf16) };
-    char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect::<Result<_, _>>().map_err(|_| NotText::Utf16)
+/// Returns whether a file that starts with these bytes is UTF-16, which must be decoded before it is split into lines.
+pub fn is_utf16(start: &[u8]) -> bool {
+    Encoding::for_bom(start).is_some_and(|(encoding, _)| encoding != UTF_8)
+}
+
+fn locate_malformed_utf8(bytes: &[u8]) -> NotText {
+    let (good, bad) = bytes.split_at(Encoding::utf8_valid_up_to(bytes));
+    let (good, _) = UTF_8.decode_with_bom_removal(good);
+    let last_line = good.rsplit('\n').next().unwrap_or_default();
+    let line = good.matches('\n').count() + 1;
+    NotText::Utf8 { line, column: last_line.chars().count() + 1, byte: bad[0] }
 }
 
 #[cfg(test)]
@@ -66,8 +60,6 @@ mod tests {
             marked.as_bytes().to_vec(),
             utf16_of(&marked, u16::to_le_bytes),
             utf16_of(&marked, u16::to_be_bytes),
-            utf16_of(text, u16::to_le_bytes),
-            utf16_of(text, u16::to_be_bytes),
         ] {
             assert_eq!(decode(bytes.clone()).as_deref(), Ok(text), "{bytes:?}");
         }
@@ -78,6 +70,16 @@ mod tests {
     fn a_legacy_code_page_is_refused_with_its_place() {
         let error = decode(b"a: 1\n\xC3\xBC: B\xFCro".to_vec()).unwrap_err();
         assert_eq!(error.to_string(), "line 2, column 5: byte 0xFC is not UTF-8; save the file as UTF-8");
+        assert_eq!(decode(b"\xEF\xBB\xBFB\xFCro".to_vec()), Err(NotText::Utf8 { line: 1, column: 2, byte: 0xFC }));
         assert_eq!(decode(b"\xFF\xFEa".to_vec()), Err(NotText::Utf16));
+    }
+
+    #[test]
+    fn utf16_without_a_mark_and_utf32_are_refused_for_their_zero_bytes() {
+        for text in ["job: a", "job: büro"] {
+            assert_eq!(decode(utf16_of(text, u16::to_le_bytes)), Err(NotText::ZeroByte));
+            assert_eq!(decode(utf16_of(text, u16::to_be_bytes)), Err(NotText::ZeroByte));
+        }
+        assert_eq!(decode(b"\xFF\xFE\0\0a\0\0\0".to_vec()), Err(NotText::ZeroByte));
     }
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use pharos_model::LabelsError;
+use pharos_model::text::NotText;
 
 /// The error for a block file that is unreadable or corrupt.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +36,8 @@ pub enum Reason {
     /// The flaw of one series. `labels` is only for display, because they may be what is wrong.
     #[error("series {labels}")]
     Series { labels: String, source: Box<Reason> },
+    #[error(transparent)]
+    NotText(#[from] NotText),
     #[error("JSON")]
     Json(#[from] serde_json::Error),
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pharos_model::TimestampMs;
+use pharos_model::{TimestampMs, text};
 use serde::Deserialize;
 
 use crate::Reason;
@@ -60,9 +60,8 @@ struct Downsample {
 }
 
 impl Meta {
-    pub fn decode(text: &[u8]) -> Result<Self, Reason> {
-        // Some editors add a byte order mark.
-        let meta: Self = serde_json::from_slice(text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text))?;
+    pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
+        let meta: Self = serde_json::from_str(&text::decode(bytes.to_vec())?)?;
         if meta.version != 1 {
             return Err(Reason::Version { what: "meta.json", found: meta.version });
         }
@@ -106,6 +105,7 @@ mod tests {
         let meta = Meta::decode(text.as_bytes()).unwrap();
         assert_eq!(meta.external_labels().collect::<Vec<_>>(), [("__replica__", "a")]);
         assert_eq!((meta.resolution_ms(), meta.stats), (300_000, Stats::default()));
+        assert_eq!(Meta::decode(format!("\u{feff}{text}").as_bytes()).unwrap().ulid, ULID);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader, Cursor, Read as _};
 use std::path::Path;
 
 use anyhow::ensure;
+use pharos_model::text::{decode, is_utf16};
 use serde_json::Value;
 
 use super::refusal::{Unanswered, optional};
@@ -57,15 +58,16 @@ impl Expressions {
         let mut counts = BTreeMap::<String, u64>::new();
         let mut has_rules = false;
         let mut unread = 0_u64;
+        let mut undecoded = 0_u64;
         for line in open(path)?.split(b'\n') {
-            let line = line?;
             // A log that was truncated in its rotation begins with zeros, and a crash can leave half a line.
-            let Ok(line) = str::from_utf8(&line).map(|line| line.trim_start_matches(['\u{feff}', '\0'])) else {
-                unread += 1;
+            let line = line?.into_iter().skip_while(|byte| *byte == 0).collect();
+            let Ok(line) = decode(line) else {
+                undecoded += 1;
                 continue;
             };
             ensure!(line.trim() != "[" && !line.starts_with("[{"), "it is a JSON array: convert it with `jq -c '.[]'`");
-            let entry = serde_json::from_str::<Value>(line).ok().filter(Value::is_object);
+            let entry = serde_json::from_str::<Value>(&line).ok().filter(Value::is_object);
             match entry.as_ref().map_or(Some(line.trim()), |entry| entry["params"]["query"].as_str()) {
                 _ if entry.as_ref().is_some_and(|entry| entry["ruleGroup"].is_object()) => has_rules = true,
                 Some(query) if query.is_empty() || (entry.is_none() && query.starts_with('#')) => {}
@@ -77,7 +79,7 @@ impl Expressions {
         }
         ensure!(
             has_rules || !counts.is_empty(),
-            "it has no queries: pass the query_log_file of Prometheus, or one expression per line"
+            "it has no queries: pass the query_log_file of Prometheus, or one expression per line in UTF-8"
         );
         let mut counts = Vec::from_iter(counts);
         counts.sort_by_key(|(_, count)| Reverse(*count));
@@ -87,6 +89,7 @@ impl Expressions {
             (unread > 0)
                 .then(|| format!("{unread} lines of the log without a query, or beyond {COUNTED_MAX} different ones")),
         );
+        self.left_out.extend((undecoded > 0).then(|| format!("{undecoded} lines of the log that are not UTF-8")));
         self.logged = counts.into_iter().take(queries_max).map(|(query, _)| query).collect();
         Ok(())
     }
@@ -95,10 +98,10 @@ impl Expressions {
 /// A log of Prometheus can be large, and is streamed. A list that an editor has saved as UTF-16 is decoded in memory.
 fn open(path: &Path) -> anyhow::Result<Box<dyn BufRead>> {
     let mut file = BufReader::new(File::open(path)?);
-    if !matches!(file.fill_buf()?, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]) {
+    if !is_utf16(file.fill_buf()?) {
         return Ok(Box::new(file));
     }
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
-    Ok(Box::new(Cursor::new(pharos_model::text::decode(bytes)?)))
+    Ok(Box::new(Cursor::new(decode(bytes)?)))
 }

@@ -99,6 +99,10 @@ fn slack_tokens_exclude_other_credentials_and_are_required_for_updates() {
     };
     assert_eq!(parse("slack_app_token: example", ""), Ok(()));
     assert_eq!(parse("slack_app_token_file: /token", ""), Ok(()));
+    for key in ["update_message: true", "post_updates_to_thread: true"] {
+        assert_eq!(parse("slack_app_token: example", key), Ok(()));
+        assert_eq!(parse("slack_api_url: 'https://slack.com/api/chat.postMessage'", key), Ok(()));
+    }
     for (global, slack, expected) in [
         (
             "slack_app_token: example, slack_app_token_file: /token",
@@ -115,6 +119,12 @@ fn slack_tokens_exclude_other_credentials_and_are_required_for_updates() {
             "api_url: 'https://example.org/hook', update_message: true",
             "update_message can only be used with bot tokens",
         ),
+        (
+            "slack_api_url: 'https://example.org/hook'",
+            "post_updates_to_thread: true",
+            "post_updates_to_thread can only be used with bot tokens",
+        ),
+        ("slack_api_url_file: /url", "update_message: true", "update_message can't be used with api_url_file"),
     ] {
         let error = parse(global, slack).expect_err(expected);
         assert!(error.contains(expected), "{error}");

@@ -1,5 +1,5 @@
 //! The Slack integration, which posts a message with one attachment to a channel's webhook or to the Web API. With the
-//! Web API, it can update a group's message instead of posting further ones.
+//! Web API, it can update a group's first message or reply in its thread, instead of posting further ones.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +20,16 @@ const TITLE_CHARS_MAX: usize = 1024;
 /// notification log may be imported.
 const MESSAGE: &str = "threadTs";
 const CHANNEL: &str = "channelId";
-/// Errors that mean that a message can no longer be updated.
-const LOST: [&str; 5] =
-    ["message_not_found", "cant_update_message", "edit_window_closed", "channel_not_found", "is_inactive"];
+/// Errors that mean that a message can no longer be updated or replied to.
+const LOST: [&str; 7] = [
+    "message_not_found",
+    "cant_update_message",
+    "edit_window_closed",
+    "channel_not_found",
+    "is_inactive",
+    "thread_not_found",
+    "cannot_reply_to_message",
+];
 /// Transient errors on Slack's side, which are retried.
 const TRANSIENT_ERRORS: [&str; 5] =
     ["ratelimited", "service_unavailable", "internal_error", "fatal_error", "request_timeout"];
@@ -30,12 +37,24 @@ const TRANSIENT_ERRORS: [&str; 5] =
 impl Service for Slack {
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult> {
         let body = self.body(renderer);
-        if let Some((message, channel)) = self.sent_before(renderer) {
-            let mut body = body;
-            (body["ts"], body["channel"]) = (message.into(), channel.into());
-            return Ok(vec![self.request(renderer, Some(UPDATE), &body)?]);
+        let Some((message, channel)) = self.sent_before(renderer) else {
+            return Ok(vec![self.request(renderer, None, &body)?]);
+        };
+
+        let referring_by = |key: &str| {
+            let mut body = body.clone();
+            body[key] = message.into();
+            body["channel"] = channel.into();
+            body
+        };
+        let mut requests = Vec::new();
+        if self.update_message {
+            requests.push(self.request(renderer, Some(UPDATE), &referring_by("ts"))?);
         }
-        Ok(vec![self.request(renderer, None, &body)?])
+        if self.post_updates_to_thread {
+            requests.push(self.request(renderer, None, &referring_by("thread_ts"))?.step("reply"));
+        }
+        Ok(requests)
     }
 
     fn send_result(&self, response: &Response) -> SendResult {
@@ -59,7 +78,7 @@ impl Service for Slack {
 
         let stored = [(MESSAGE, "ts"), (CHANNEL, "channel")].map(|(key, name)| Some((key, body[name].as_str()?)));
         let receiver_data = match stored {
-            [Some(message), Some(channel)] if self.update_message => {
+            [Some(message), Some(channel)] if self.refers_to_first_message() => {
                 [message, channel].map(|(key, value)| (key.to_owned(), value.to_owned())).into()
             }
             _ => BTreeMap::new(),
@@ -67,15 +86,21 @@ impl Service for Slack {
         SendResult::Accepted { receiver_data }
     }
 
-    /// Posts a new message if the previous one can no longer be updated, for example because it was deleted.
+    /// Posts a new message if the previous one is lost, for example because it was deleted.
     fn next(&self, renderer: &Renderer<'_>, responses: &[Response]) -> Result<Vec<Request>, SendResult> {
-        match responses {
-            [] => self.requests(renderer),
-            [update] if self.sent_before(renderer).is_some() && is_lost(update) => {
-                Ok(vec![self.request(renderer, None, &self.body(renderer))?.step("anew")])
-            }
-            [.., last] => Err(self.send_result(last)),
+        let Some(last) = responses.last() else { return self.requests(renderer) };
+        let was_sent = self.sent_before(renderer).is_some();
+        let is_first_lost = was_sent && is_lost(&responses[0]);
+        if is_first_lost && responses.len() == 1 {
+            return Ok(vec![self.request(renderer, None, &self.body(renderer))?.step("anew")]);
         }
+
+        let send_result = self.send_result(last);
+        if was_sent && !is_first_lost && send_result.failure().is_none() {
+            // The response to a reply names the reply, but the next notification must refer to the first message again.
+            return Err(SendResult::Accepted { receiver_data: renderer.message.receiver_data.clone() });
+        }
+        Err(send_result)
     }
 }
 
@@ -96,12 +121,17 @@ fn is_lost(response: &Response) -> bool {
 }
 
 impl Slack {
-    /// Returns the id and channel of the group's message, if it should be updated. A group that starts firing again
-    /// gets a new message.
+    fn refers_to_first_message(&self) -> bool {
+        self.update_message || self.post_updates_to_thread
+    }
+
+    /// Returns the id and channel of the group's message, if it should be updated or replied to. A group that starts
+    /// firing again gets a new message.
     fn sent_before<'a>(&self, renderer: &Renderer<'a>) -> Option<(&'a str, &'a str)> {
         let message = renderer.message;
         let stored = |key| message.receiver_data.get(key).map(String::as_str).filter(|value| !value.is_empty());
-        (self.update_message && message.reason != Reason::First).then_some((stored(MESSAGE)?, stored(CHANNEL)?))
+        (self.refers_to_first_message() && message.reason != Reason::First)
+            .then_some((stored(MESSAGE)?, stored(CHANNEL)?))
     }
 
     fn request(&self, renderer: &Renderer<'_>, address: Option<&str>, body: &Value) -> Result<Request, SendResult> {

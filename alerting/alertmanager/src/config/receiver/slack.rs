@@ -32,6 +32,8 @@ block! {
         actions: Vec<SlackAction>,
         /// Whether to update the first message of a group instead of posting further messages.
         update_message [always]: bool,
+        /// Whether further messages of a group are replies in the thread of the first.
+        post_updates_to_thread: bool,
         /// The timeout of one attempt, or 0 for none.
         timeout [always]: GoDuration,
     }
@@ -92,7 +94,7 @@ impl Check for SlackConfirmation {
     }
 }
 
-/// The only `api_url` with which messages can be updated.
+/// The only URL whose response identifies the message, which updates and replies need.
 const API: &str = "https://slack.com/api/chat.postMessage";
 
 impl Slack {
@@ -103,6 +105,23 @@ impl Slack {
     fn has_token(&self) -> bool {
         !self.app_token.is_empty() || !self.app_token_file.is_empty()
     }
+
+    /// Checks that the URL in effect allows updates and replies, if they are wanted.
+    fn check_api(&self) -> Result<(), String> {
+        let key = match (self.update_message, self.post_updates_to_thread) {
+            (true, _) => "update_message",
+            (false, true) => "post_updates_to_thread",
+            (false, false) => return Ok(()),
+        };
+        reject(!self.api_url_file.is_empty(), &format!("{key} can't be used with api_url_file"))?;
+
+        let is_api = if self.has_token() {
+            self.app_url.as_ref().is_some_and(|url| url.as_str() == API)
+        } else {
+            self.api_url.as_ref().is_some_and(|url| url.expose() == API)
+        };
+        reject(!is_api, &format!("{key} can only be used with bot tokens. api_url must be set to {API}"))
+    }
 }
 
 impl Check for Slack {
@@ -112,10 +131,6 @@ impl Check for Slack {
         reject(
             self.has_url() && self.has_token(),
             "at most one of api_url/api_url_file & app_token/app_token_file must be configured",
-        )?;
-        reject(
-            self.update_message && self.api_url.as_ref().is_none_or(|url| url.expose() != API),
-            "update_message can only be used with bot tokens. api_url must be set to https://slack.com/api/chat.postMessage",
         )
     }
 }
@@ -136,6 +151,7 @@ impl Inherit for Slack {
         inherit_http(&mut self.http_config, global);
         let has_authorization = self.http_config.as_ref().is_some_and(|http| http.authorization.is_some());
         let text = "http authorization can't be set when using Slack App tokens";
-        reject(self.has_token() && has_authorization, text)
+        reject(self.has_token() && has_authorization, text)?;
+        self.check_api()
     }
 }

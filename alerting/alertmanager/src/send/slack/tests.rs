@@ -90,3 +90,33 @@ async fn a_message_is_updated_until_the_group_starts_over() {
     let fourth = test_context().send_to(&receiver, &message, &[sent]).await;
     assert_eq!(fourth.requested, [format!("POST {API}")]);
 }
+
+#[tokio::test]
+async fn replies_stay_in_the_thread_of_the_first_message() {
+    let posted = (200, r#"{"ok": true, "channel": "C1", "ts": "5.6"}"#);
+    let replied = (200, r#"{"ok": true, "channel": "C1", "ts": "7.8"}"#);
+    for (is_updated, responses, urls) in
+        [(false, vec![replied], vec![API]), (true, vec![posted, replied], vec![UPDATE, API])]
+    {
+        let receiver = format!(
+            "slack_configs: [{{app_token: t, channel: '#c', post_updates_to_thread: true, update_message: {is_updated}}}]"
+        );
+        let mut message = message(1);
+        let first = test_context().send_to(&receiver, &message, &[posted]).await;
+        assert_eq!((first.bodies.len(), &first.bodies[0]["thread_ts"]), (1, &Value::Null));
+        let SendResult::Accepted { receiver_data } = first.send_result else { panic!("{:?}", first.send_result) };
+
+        (message.reason, message.receiver_data) = (Reason::NewAlerts, receiver_data);
+        let second = test_context().send_to(&receiver, &message, &responses).await;
+        assert_eq!(second.requested, urls.iter().map(|url| format!("POST {url}")).collect::<Vec<_>>());
+        let reply = second.bodies.last().unwrap();
+        assert_eq!((&reply["channel"], &reply["thread_ts"], &reply["ts"]), (&json!("C1"), &json!("5.6"), &Value::Null));
+        assert_eq!(second.send_result, SendResult::Accepted { receiver_data: message.receiver_data.clone() });
+
+        let gone = (200, r#"{"ok": false, "error": "message_not_found"}"#);
+        let third = test_context().send_to(&receiver, &message, &[gone, replied]).await;
+        assert_eq!((third.bodies.len(), &third.bodies[1]["thread_ts"]), (2, &Value::Null));
+        let SendResult::Accepted { receiver_data } = third.send_result else { panic!("{:?}", third.send_result) };
+        assert_eq!(receiver_data[MESSAGE], "7.8");
+    }
+}

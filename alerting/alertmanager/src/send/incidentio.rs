@@ -1,5 +1,8 @@
-//! The incident.io integration, which sends the same payload as a webhook.
+//! The incident.io integration, which sends the payload of a webhook, with metadata.
 
+use std::collections::BTreeMap;
+
+use serde::Serialize;
 use serde_json::Value;
 
 use super::SendResult;
@@ -11,10 +14,23 @@ use crate::config::Incidentio;
 /// <https://api-docs.incident.io/tag/Alert-Events-V2>
 const BODY_BYTES_MAX: usize = 512 << 10;
 
+#[derive(Serialize)]
+struct Payload<'a, T> {
+    #[serde(flatten)]
+    webhook: T,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    metadata: BTreeMap<&'a str, String>,
+}
+
 impl Service for Incidentio {
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult> {
         let url = renderer.secret("url", self.url.as_ref().map_or("", |url| url.as_str()), &self.url_file)?;
-        let with_alerts = |max| Request::post(&*url, &renderer.data(max).of_version("1"));
+        let metadata: BTreeMap<&str, String> =
+            self.metadata.iter().map(|(key, template)| (key.as_str(), renderer.text(template, ""))).collect();
+        let with_alerts = |max| {
+            Request::post(&*url, &Payload { webhook: renderer.data(max).of_version("1"), metadata: metadata.clone() })
+        };
+
         let mut request = with_alerts(self.max_alerts);
         if request.body.len() > BODY_BYTES_MAX {
             // One alert is enough to open the incident. The others only add detail.
@@ -26,6 +42,10 @@ impl Service for Incidentio {
         let token = self.alert_source_token.expose();
         let token = renderer.secret("alert_source_token", token, &self.alert_source_token_file)?;
         Ok(vec![request.authorization(&format!("Bearer {token}"))?])
+    }
+
+    fn alerts_max(&self) -> u64 {
+        self.max_alerts
     }
 
     fn send_result(&self, response: &Response) -> SendResult {
@@ -59,6 +79,7 @@ mod tests {
             assert_eq!(sent.requested, [format!("POST {URL}")]);
             assert_eq!(sent.header(0, "authorization"), header);
             assert_eq!(sent.bodies[0]["version"], "1");
+            assert_eq!(sent.bodies[0].get("metadata"), None);
             assert_eq!(sent.send_result, SendResult::accepted());
         }
     }
@@ -79,5 +100,14 @@ mod tests {
         let sent = test_context().send_to(&receiver, &message(1), &[(422, body)]).await;
         let text = "unexpected status code 422: invalid: a, b";
         assert_eq!(sent.send_result, SendResult::rejected(FailureReason::ClientError, text));
+    }
+
+    #[tokio::test]
+    async fn metadata_is_rendered_from_the_alerts_that_are_sent() {
+        let keys = "max_alerts: 1, metadata: {count: '{{ len .Alerts }}', team: db}";
+        let receiver = format!("incidentio_configs: [{{url: '{URL}', alert_source_token: t, {keys}}}]");
+        let sent = test_context().send_to(&receiver, &message(2), &[(202, "")]).await;
+        assert_eq!(sent.bodies[0]["metadata"], serde_json::json!({ "count": "1", "team": "db" }));
+        assert_eq!(sent.bodies[0]["truncatedAlerts"], 1);
     }
 }

@@ -70,7 +70,7 @@ pub(super) fn service<'a>(
         Integration::Victorops(config) => (config.clone(), untimed),
         Integration::Pushover(config) => (config.clone(), untimed),
         Integration::Sns(config) => (Box::new(sns::Publisher::new(config, options)), untimed),
-        Integration::Telegram(config) => (config.clone(), untimed),
+        Integration::Telegram(config) => (config.clone(), config.timeout),
         Integration::Discord(config) => (config.clone(), untimed),
         Integration::Webex(config) => (config.clone(), untimed),
         Integration::Msteams(config) => (config.clone(), untimed),
@@ -84,6 +84,8 @@ pub(super) fn service<'a>(
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use crate::config::KINDS;
     use crate::send::testing::{integration, test_context};
 
@@ -112,5 +114,12 @@ mod tests {
             assert_eq!(integration(&receiver).kind(), *kind);
             assert!(test_context().sender(&receiver).is_ok(), "{kind}");
         }
+    }
+
+    #[test]
+    fn telegram_has_its_own_timeout() {
+        let telegram = integration("telegram_configs: [{bot_token: t, chat_id: 1, timeout: 5s}]");
+        let (_, timeout) = super::service(&telegram, &test_context().options).unwrap();
+        assert_eq!(timeout.0, Duration::from_secs(5));
     }
 }

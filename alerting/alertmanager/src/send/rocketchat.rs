@@ -36,6 +36,7 @@ impl Service for Rocketchat {
 
         let body = without_empty(json!({
             "channel": name(&self.channel, ""),
+            "text": renderer.text(&self.message_text, ""),
             "emoji": name(&self.emoji, &default.emoji),
             "avatar": name(&self.icon_url, &default.icon_url),
             "attachments": [attachment],
@@ -88,7 +89,7 @@ mod tests {
     async fn a_user_posts_one_attachment() {
         let keys = "api_url: 'https://chat.example/x/', channel: c, title: T, title_link: L, text: X, color: red, \
                     emoji: ':e:', icon_url: I, short_fields: true, fields: [{title: a, value: b}], \
-                    actions: [{type: other, text: Go, url: G}]";
+                    message_text: '{{ .Status }}', actions: [{type: other, text: Go, url: G}]";
         let receiver = format!("rocketchat_configs: [{{token: K, token_id: U, {keys}}}]");
         let sent = test_context().send_to(&receiver, &message(1), &[(200, r#"{"success": true}"#)]).await;
         assert_eq!(sent.requested, ["POST https://chat.example/x/api/v1/chat.postMessage"]);
@@ -98,7 +99,8 @@ mod tests {
             "fields": [{ "title": "a", "value": "b", "short": true }],
             "actions": [{ "type": "button", "text": "Go", "url": "G" }],
         });
-        let body = json!({ "channel": "c", "emoji": ":e:", "avatar": "I", "attachments": [attachment] });
+        let body =
+            json!({ "channel": "c", "text": "firing", "emoji": ":e:", "avatar": "I", "attachments": [attachment] });
         assert_eq!((sent.bodies, sent.send_result), (vec![body], SendResult::accepted()));
     }
 

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use super::prelude::*;
 
 block! {
@@ -12,6 +14,8 @@ block! {
         max_alerts [always]: u64,
         /// The timeout of one attempt, or 0 for none.
         timeout [always]: GoDuration,
+        /// Templates for further values of the notification.
+        metadata: BTreeMap<String, String>,
     }
 }
 

@@ -14,6 +14,8 @@ block! {
         title: String = r#"{{ template "rocketchat.default.title" . }}"#,
         title_link: String = r#"{{ template "rocketchat.default.titlelink" . }}"#,
         text: String = r#"{{ template "rocketchat.default.text" . }}"#,
+        /// The text beside the attachment, which desktop and push notifications show.
+        message_text: String,
         fields: Vec<RocketchatField>,
         short_fields [always]: bool,
         emoji: String = r#"{{ template "rocketchat.default.emoji" . }}"#,

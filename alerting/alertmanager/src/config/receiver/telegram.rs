@@ -14,6 +14,8 @@ block! {
         disable_notifications: bool,
         /// `Markdown`, `MarkdownV2`, `HTML`, or empty.
         parse_mode: String = "HTML",
+        /// The timeout of one attempt, or 0 for none.
+        timeout: GoDuration,
     }
 }
 

@@ -37,8 +37,9 @@ const PEER_WAIT_MAX: Duration = Duration::from_secs(10);
 
 const AT_ONCE: &str = "silences and the notification log are written to disk immediately";
 const OWN_CLUSTER: &str = "Pharos nodes use their own membership and gossip protocol";
+const NO_CONNECT_API: &str = "the Connect API is not served";
 
-/// All flags of Alertmanager 0.34, and the Pharos flags that a cluster with TLS needs.
+/// All flags of Alertmanager 0.35, and the Pharos flags that a cluster with TLS needs.
 pub(super) const ALERTMANAGER: &[Flag] = &[
     text("config.file", "FILE", "alertmanager.yml", "Alertmanager configuration file."),
     text("storage.path", "DIR", "data/", "Directory for silences, alerts and the notification log."),
@@ -117,7 +118,17 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
     ignored("web.get-concurrency", "0", "concurrent requests are queued"),
     ignored("web.timeout", "0", "each request has its own limit"),
     ignored_switch("web.systemd-socket", "false", "the server always listens on --web.listen-address"),
+    ignored("api.connect.unary-concurrency", "0", NO_CONNECT_API),
+    ignored("api.connect.stream-concurrency", "0", NO_CONNECT_API),
+    ignored("api.connect.unary-timeout", "0", NO_CONNECT_API),
+    ignored("api.connect.stream-idle-timeout", "0", NO_CONNECT_API),
+    ignored("api.connect.stream-lifetime", "0", NO_CONNECT_API),
+    ignored("api.connect.read-max-bytes", "0", NO_CONNECT_API),
+    ignored("api.connect.send-max-bytes", "0", NO_CONNECT_API),
+    ignored("api.connect.max-request-body-bytes", "0", NO_CONNECT_API),
+    ignored_switch("auto-gomemlimit", "false", GO_ONLY),
     ignored("auto-gomemlimit.ratio", "0.9", GO_ONLY),
+    ignored("auto-gomemlimit.refresh-interval", "0s", GO_ONLY),
     ignored("cluster.peer-name", "", OWN_CLUSTER),
     ignored("cluster.peer-timeout", "15s", OWN_CLUSTER),
     ignored("cluster.peers-resolve-timeout", "15s", OWN_CLUSTER),
@@ -235,12 +246,15 @@ mod tests {
 
     use super::*;
 
-    /// Every flag that `--help` of Alertmanager 0.34 lists. All but the switches have a value.
+    /// Every flag that `--help` of Alertmanager 0.35 lists. All but the switches have a value.
     const OF_THE_ALERTMANAGER: &str = "config.file=x storage.path=x data.retention=120h data.maintenance-interval=15m \
         silences.max-silences=0 silences.max-silence-size-bytes=0 log.silences alerts.gc-interval=30m alerts.per-alertname-limit=0 \
         dispatch.maintenance-interval=30s dispatch.start-delay=0s web.systemd-socket web.listen-address=:9093 web.config.file=x \
         web.external-url=http://x/am web.route-prefix=/ web.get-concurrency=0 web.timeout=0 auto-gomemlimit.ratio=0.9 \
-        web.cors.origin=x \
+        web.cors.origin=x auto-gomemlimit auto-gomemlimit.refresh-interval=1m api.connect.unary-concurrency=1 \
+        api.connect.stream-concurrency=1 api.connect.unary-timeout=1s api.connect.stream-idle-timeout=1s \
+        api.connect.stream-lifetime=1s api.connect.read-max-bytes=1 api.connect.send-max-bytes=1 \
+        api.connect.max-request-body-bytes=1 \
         cluster.listen-address=0.0.0.0:9094 cluster.advertise-address=a:1 cluster.peer-name=x cluster.peer=b:1 \
         cluster.peer-timeout=15s cluster.peers-resolve-timeout=15s cluster.gossip-interval=200ms cluster.pushpull-interval=1m0s \
         cluster.tcp-timeout=10s cluster.probe-timeout=500ms cluster.probe-interval=1s cluster.settle-timeout=1m0s \

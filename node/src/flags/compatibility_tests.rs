@@ -1,4 +1,4 @@
-//! Tests that a server starts with every flag of Prometheus 3.16, except `agent` and `write-documentation`, which
+//! Tests that a server starts with every flag of Prometheus 3.17, except `agent` and `write-documentation`, which
 //! prints the Prometheus manual.
 
 use super::tests::parse;
@@ -29,6 +29,7 @@ const SERVER: &[(&str, Option<&str>)] = &[
     ("web.console.libraries", Some("console_libraries")),
     ("web.page-title", Some("Prometheus Time Series Collection and Processing Server")),
     ("web.cors.origin", Some(".*")),
+    ("web.metadata.default-time-range", Some("1h")),
     ("storage.tsdb.path", Some("data/")),
     ("storage.tsdb.min-block-duration", Some("2h")),
     ("storage.tsdb.max-block-duration", Some("1d")),

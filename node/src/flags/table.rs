@@ -662,6 +662,11 @@ pub(super) const FLAGS: &[Flag] = &[
     ignored("web.console.libraries", "console_libraries", NO_UI_SETTING),
     ignored("web.search.max-limit", "10000", NO_SEARCH),
     ignored(
+        "web.metadata.default-time-range",
+        "1h",
+        "it belongs to the feature metadata-default-time-range, which Pharos lacks",
+    ),
+    ignored(
         "scrape.timestamp-tolerance",
         "2ms",
         "timestamps are always aligned to the interval, with a tolerance of 2 ms",

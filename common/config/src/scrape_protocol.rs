@@ -12,16 +12,16 @@ pub enum ScrapeProtocol {
     PrometheusText1_0_0,
     OpenMetricsText0_0_1,
     OpenMetricsText1_0_0,
-    /// This format can be requested, but responses in it are not parsed. It is not a released version, and Prometheus
-    /// parses it only behind a feature flag.
+    /// Responses in this format and the next are parsed only with the feature `openmetrics2`.
     OpenMetricsText2_0_0,
+    OpenMetricsText2_0_0Rc,
 }
 
 /// The error for a string that is not the name of a scrape protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "unknown scrape protocol {0}, supported: [OpenMetricsText0.0.1 OpenMetricsText1.0.0 OpenMetricsText2.0.0 \
-     PrometheusProto PrometheusText0.0.4 PrometheusText1.0.0]"
+     OpenMetricsText2.0.0-rc PrometheusProto PrometheusText0.0.4 PrometheusText1.0.0]"
 )]
 pub struct UnknownProtocol(pub String);
 
@@ -43,6 +43,7 @@ impl ScrapeProtocol {
             Self::OpenMetricsText0_0_1 => "OpenMetricsText0.0.1",
             Self::OpenMetricsText1_0_0 => "OpenMetricsText1.0.0",
             Self::OpenMetricsText2_0_0 => "OpenMetricsText2.0.0",
+            Self::OpenMetricsText2_0_0Rc => "OpenMetricsText2.0.0-rc",
         }
     }
 }
@@ -64,6 +65,7 @@ impl FromStr for ScrapeProtocol {
             Self::OpenMetricsText0_0_1,
             Self::OpenMetricsText1_0_0,
             Self::OpenMetricsText2_0_0,
+            Self::OpenMetricsText2_0_0Rc,
         ];
         all.into_iter().find(|protocol| protocol.as_str() == word).ok_or_else(|| UnknownProtocol(word.to_owned()))
     }
@@ -97,13 +99,13 @@ mod tests {
 
     #[test]
     fn protocol_words_read_and_print() {
-        for protocol in DEFAULT_PROTOCOLS {
+        for protocol in DEFAULT_PROTOCOLS.into_iter().chain([ScrapeProtocol::OpenMetricsText2_0_0Rc]) {
             assert_eq!(protocol.as_str().parse(), Ok(protocol));
         }
         assert_eq!(
             "Text".parse::<ScrapeProtocol>().unwrap_err().to_string(),
             "unknown scrape protocol Text, supported: [OpenMetricsText0.0.1 OpenMetricsText1.0.0 OpenMetricsText2.0.0 \
-             PrometheusProto PrometheusText0.0.4 PrometheusText1.0.0]"
+             OpenMetricsText2.0.0-rc PrometheusProto PrometheusText0.0.4 PrometheusText1.0.0]"
         );
     }
 }

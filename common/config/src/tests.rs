@@ -64,7 +64,7 @@ fn bad_values_are_refused_where_they_stand() {
         ),
         (
             "global:\n  scrape_protocols: [prometheusproto]",
-            "line 2, column 22: unknown scrape protocol prometheusproto, supported: [OpenMetricsText0.0.1 OpenMetricsText1.0.0 OpenMetricsText2.0.0 PrometheusProto PrometheusText0.0.4 PrometheusText1.0.0]",
+            "line 2, column 22: unknown scrape protocol prometheusproto, supported: [OpenMetricsText0.0.1 OpenMetricsText1.0.0 OpenMetricsText2.0.0 OpenMetricsText2.0.0-rc PrometheusProto PrometheusText0.0.4 PrometheusText1.0.0]",
         ),
         (
             "global:\n  scrape_protocols: [PrometheusProto, PrometheusProto]",

@@ -3,7 +3,7 @@
 use pharos_config::scrape_protocol::{EscapingScheme, ScrapeProtocol};
 
 /// The number of scrape protocols. The weights in the Accept header start one above it.
-const PROTOCOLS: usize = 6;
+const PROTOCOLS: usize = 7;
 
 /// Returns the media type of a protocol, with the parameters that identify the format.
 fn media_type(protocol: ScrapeProtocol) -> &'static str {
@@ -16,6 +16,7 @@ fn media_type(protocol: ScrapeProtocol) -> &'static str {
         ScrapeProtocol::OpenMetricsText0_0_1 => "application/openmetrics-text;version=0.0.1",
         ScrapeProtocol::OpenMetricsText1_0_0 => "application/openmetrics-text;version=1.0.0",
         ScrapeProtocol::OpenMetricsText2_0_0 => "application/openmetrics-text;version=2.0.0",
+        ScrapeProtocol::OpenMetricsText2_0_0Rc => "application/openmetrics-text;version=2.0.0-rc",
     }
 }
 
@@ -26,6 +27,7 @@ fn has_escaping(protocol: ScrapeProtocol) -> bool {
         ScrapeProtocol::PrometheusText1_0_0
             | ScrapeProtocol::OpenMetricsText1_0_0
             | ScrapeProtocol::OpenMetricsText2_0_0
+            | ScrapeProtocol::OpenMetricsText2_0_0Rc
     )
 }
 
@@ -90,7 +92,8 @@ impl From<ScrapeProtocol> for Format {
             ScrapeProtocol::PrometheusText0_0_4 | ScrapeProtocol::PrometheusText1_0_0 => Self::Text,
             ScrapeProtocol::OpenMetricsText0_0_1
             | ScrapeProtocol::OpenMetricsText1_0_0
-            | ScrapeProtocol::OpenMetricsText2_0_0 => Self::OpenMetrics,
+            | ScrapeProtocol::OpenMetricsText2_0_0
+            | ScrapeProtocol::OpenMetricsText2_0_0Rc => Self::OpenMetrics,
         }
     }
 }
@@ -123,11 +126,11 @@ impl Format {
         }
         let (media_type, parameters) =
             parse_content_type(content_type).ok_or_else(|| FormatError::Malformed(content_type.to_owned()))?;
+        let is_version2 =
+            parameters.iter().any(|(name, value)| name == "version" && matches!(*value, "2.0.0" | "2.0.0-rc"));
         match media_type.as_str() {
             "text/plain" => Ok(Self::Text),
-            "application/openmetrics-text" if parameters.contains(&("version".into(), "2.0.0")) => {
-                Ok(Self::OpenMetrics2)
-            }
+            "application/openmetrics-text" if is_version2 => Ok(Self::OpenMetrics2),
             "application/openmetrics-text" => Ok(Self::OpenMetrics),
             "application/vnd.google.protobuf" => Ok(Self::Protobuf),
             _ => Err(FormatError::Unsupported(content_type.to_owned())),
@@ -194,18 +197,18 @@ mod tests {
     fn the_default_accept_header_is_that_of_prometheus() {
         assert_eq!(
             accept_header(&DEFAULT_PROTOCOLS, EscapingScheme::AllowUtf8),
-            "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.7,\
-             application/openmetrics-text;version=0.0.1;q=0.6,\
-             text/plain;version=1.0.0;escaping=allow-utf-8;q=0.5,\
-             text/plain;version=0.0.4;q=0.4,*/*;q=0.3"
+            "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.8,\
+             application/openmetrics-text;version=0.0.1;q=0.7,\
+             text/plain;version=1.0.0;escaping=allow-utf-8;q=0.6,\
+             text/plain;version=0.0.4;q=0.5,*/*;q=0.4"
         );
         assert_eq!(
             accept_header(&[ScrapeProtocol::PrometheusProto], EscapingScheme::Underscores),
-            "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited;q=0.7,*/*;q=0.6"
+            "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited;q=0.8,*/*;q=0.7"
         );
         assert_eq!(
             accept_header(&[ScrapeProtocol::OpenMetricsText2_0_0], EscapingScheme::AllowUtf8),
-            "application/openmetrics-text;version=2.0.0;escaping=allow-utf-8;q=0.7,*/*;q=0.6"
+            "application/openmetrics-text;version=2.0.0;escaping=allow-utf-8;q=0.8,*/*;q=0.7"
         );
     }
 
@@ -226,8 +229,10 @@ mod tests {
             let found = Format::from_content_type(Some(header), Some(ScrapeProtocol::PrometheusProto), false);
             assert_eq!(found, Ok(Negotiated { format, is_fallback: false }), "{header}");
         }
-        let newer = Format::from_content_type(Some("application/openmetrics-text; version=2.0.0"), None, true);
-        assert_eq!(newer, Ok(Negotiated { format: Format::OpenMetrics2, is_fallback: false }));
+        for protocol in [ScrapeProtocol::OpenMetricsText2_0_0, ScrapeProtocol::OpenMetricsText2_0_0Rc] {
+            let newer = Format::from_content_type(Some(media_type(protocol)), None, true);
+            assert_eq!(newer, Ok(Negotiated { format: Format::OpenMetrics2, is_fallback: false }));
+        }
     }
 
     #[test]

@@ -56,7 +56,7 @@ async fn a_scrape_request_matches_that_of_prometheus() {
     assert_eq!(header("accept-encoding"), "gzip");
     assert_eq!(header("x-prometheus-scrape-timeout-seconds"), "0.015");
     assert_eq!(header("authorization"), "Bearer t");
-    assert!(header("accept").starts_with("application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.7,"));
+    assert!(header("accept").starts_with("application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.8,"));
 }
 
 #[tokio::test]

@@ -439,5 +439,6 @@ pub fn parser_options(has_feature: impl Fn(&str) -> bool) -> ParserOptions {
         duration_expressions: true,
         extended_range_selectors: true,
         binop_fill_modifiers: has_feature("promql-binop-fill-modifiers"),
+        type_and_unit_labels: has_feature("type-and-unit-labels"),
     }
 }

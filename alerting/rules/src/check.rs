@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use pharos_model::labels::{METRIC_NAME, quote};
+use pharos_model::labels::{METRIC_NAME, TYPE_LABEL, UNIT_LABEL, quote};
+use pharos_model::{Metadata, MetricType};
 use pharos_promql::{ParserOptions, parse_expr};
 use pharos_yaml::Position;
 
@@ -95,6 +96,7 @@ impl Checker<'_> {
         if !rule.record.value.is_empty() {
             rule_errors.check_recording(rule);
         }
+        let metadata = rule_errors.metadata(rule);
         for name in rule.labels.keys().filter(|name| !is_label_name(name)) {
             rule_errors.report(format_args!("invalid label name: {name}"));
         }
@@ -103,7 +105,7 @@ impl Checker<'_> {
         }
 
         let rule = match rule.alert.value.is_empty() {
-            true => query.map(|query| Rule::Recording(recording(group, rule, query))),
+            true => query.map(|query| Rule::Recording(recording(group, rule, query, metadata, self.parser))),
             false => {
                 let labels = rule_errors.labels(group, rule);
                 let annotations = rule_errors.templates("annotation", rule, &rule.annotations);
@@ -117,10 +119,29 @@ impl Checker<'_> {
     }
 }
 
-fn recording(group: &file::Group, rule: &file::Rule, query: String) -> RecordingRule {
+fn recording(
+    group: &file::Group,
+    rule: &file::Rule,
+    query: String,
+    metadata: Option<Metadata>,
+    parser: &ParserOptions,
+) -> RecordingRule {
     let mut labels = group.labels.clone();
     labels.extend(rule.labels.clone());
-    RecordingRule { name: rule.record.value.clone(), query, source: rule.expr.value.clone(), labels }
+    if parser.type_and_unit_labels {
+        labels.extend(metadata.iter().flat_map(metadata_labels));
+    }
+    RecordingRule { name: rule.record.value.clone(), query, source: rule.expr.value.clone(), labels, metadata }
+}
+
+/// Returns the labels for a type and a unit. If either is given, both replace those of the expression's result.
+fn metadata_labels(metadata: &Metadata) -> Vec<(String, String)> {
+    let metric_type = match metadata.metric_type {
+        MetricType::Unknown if metadata.unit.is_empty() => return Vec::new(),
+        MetricType::Unknown => "",
+        known => known.as_str(),
+    };
+    vec![(TYPE_LABEL.to_owned(), metric_type.to_owned()), (UNIT_LABEL.to_owned(), metadata.unit.clone())]
 }
 
 type Templates = BTreeMap<String, Template>;
@@ -193,6 +214,29 @@ impl RuleErrors {
             let why = "braces present in the recording rule name; should it be in expr?";
             self.report_at(position, format_args!("{why}: {name}"));
         }
+    }
+
+    fn metadata(&mut self, rule: &file::Rule) -> Option<Metadata> {
+        let Located { value: given, position } = rule.metadata.as_ref()?;
+        if !rule.alert.value.is_empty() {
+            self.report_at(*position, "invalid field 'metadata' in alerting rule");
+            return None;
+        }
+
+        let name = &given.metric_type.value;
+        // Only expositions may use the other name `untyped`.
+        let metric_type = MetricType::parse(name).filter(|parsed| parsed.as_str() == name.as_str());
+        if metric_type.is_none() && !name.is_empty() {
+            self.report_at(
+                given.metric_type.position,
+                format_args!("invalid metric type {} in recording rule", quote(name)),
+            );
+        }
+        Some(Metadata {
+            metric_type: metric_type.unwrap_or_default(),
+            help: given.help.clone(),
+            unit: given.unit.clone(),
+        })
     }
 
     /// Returns the group's labels, overridden by the rule's own. As in Prometheus, errors in the group's label

@@ -54,5 +54,14 @@ section! {
         "keep_firing_for" keep_firing_for: Milliseconds,
         "labels" labels: BTreeMap<String, String>,
         "annotations" annotations: BTreeMap<String, String>,
+        "metadata" metadata: Option<Located<Metadata>>,
+    }
+}
+
+section! {
+    struct Metadata as "metadata.Metadata" {
+        "type" metric_type: Located<String>,
+        "unit" unit: String,
+        "help" help: String,
     }
 }

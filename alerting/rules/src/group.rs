@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{Metadata, TenantId, TimestampMs};
 use pharos_template::{Template, parsed_bytes};
 
 /// The memory of a running group besides its rules, which is mostly its task and its metrics.
@@ -45,6 +45,8 @@ pub struct RecordingRule {
     pub source: String,
     /// The labels to set, including the group's. An empty value removes a label.
     pub labels: BTreeMap<String, String>,
+    /// The type, unit and help text that remote write sends for the metric.
+    pub metadata: Option<Metadata>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -81,13 +83,13 @@ impl Rule {
     fn estimated_bytes(&self) -> usize {
         let labels: usize =
             self.labels().iter().map(|(name, value)| size_of::<String>() + name.len() + value.len()).sum();
-        let templates = match self {
-            Self::Recording(_) => 0,
+        let others = match self {
+            Self::Recording(rule) => rule.metadata.as_ref().map_or(0, |it| it.help.len() + it.unit.len()),
             Self::Alerting(rule) => {
                 rule.labels.values().chain(rule.annotations.values()).map(|it| parsed_bytes(it.text())).sum()
             }
         };
-        RULE_BYTES + RULE_TEXT_COPIES * (self.name().len() + self.source().len() + labels) + templates
+        RULE_BYTES + RULE_TEXT_COPIES * (self.name().len() + self.source().len() + labels) + others
     }
 
     pub fn name(&self) -> &str {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pharos_model::supervisor::Need;
-use pharos_model::{Clock, LabelSet, Supervisor, TimestampMs};
+use pharos_model::{Clock, LabelSet, Metadata, Supervisor, TimestampMs};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,7 @@ use tracing::warn;
 pub use self::extra::EXTRA_EVALUATION_PAUSE_MS;
 use super::configured_group::ConfiguredGroup;
 use super::evaluate::EvaluationContext;
-use super::group::Group;
+use super::group::{Group, Rule};
 use super::metrics::RuleMetrics;
 use super::moved::AlertingRules;
 use super::notify::{self, BatchTime};
@@ -294,6 +294,16 @@ impl RuleManager {
     /// Returns all configured groups, whether or not this node evaluates them.
     pub fn configured(&self) -> Vec<Arc<ConfiguredGroup>> {
         self.running.lock().values().map(|running| Arc::clone(&running.runner.configured)).collect()
+    }
+
+    /// Returns the metadata that recording rules declare, by metric name, whichever node evaluates them.
+    pub fn recorded_metadata(&self) -> BTreeMap<String, Metadata> {
+        let declared = |rule: &Rule| match rule {
+            Rule::Recording(rule) => rule.metadata.clone().map(|metadata| (rule.name.clone(), metadata)),
+            Rule::Alerting(_) => None,
+        };
+        let groups = self.configured();
+        groups.iter().flat_map(|configured| &configured.group.rules).filter_map(declared).collect()
     }
 
     /// Returns the state of each group that this node evaluates.

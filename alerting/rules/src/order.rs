@@ -16,12 +16,7 @@ pub(crate) type Batches = Vec<Vec<usize>>;
 const BATCH_MAX: usize = 20;
 
 /// Enables all language features, because the expressions have already been validated.
-const EVERYTHING: ParserOptions = ParserOptions {
-    experimental_functions: true,
-    duration_expressions: true,
-    extended_range_selectors: true,
-    binop_fill_modifiers: true,
-};
+const EVERYTHING: ParserOptions = ParserOptions::ALL;
 
 /// Keeps the rules in order, and batches consecutive rules that do not depend on each other.
 pub(crate) fn sequential(group: &Group) -> Batches {

@@ -43,7 +43,13 @@ mod tests {
 
     fn record(labels: &[(&str, &str)], series: &[&[(&str, &str)]], limit: usize) -> Result<Vec<String>, String> {
         let labels = labels.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let rule = RecordingRule { name: "r".to_owned(), query: "x".to_owned(), source: "x".to_owned(), labels };
+        let rule = RecordingRule {
+            name: "r".to_owned(),
+            query: "x".to_owned(),
+            source: "x".to_owned(),
+            labels,
+            metadata: None,
+        };
         let element = |labels: &&[(&str, &str)]| Element {
             labels: LabelSet::from_pairs(labels.iter().copied()),
             point: Point::Float(1.0),

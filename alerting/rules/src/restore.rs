@@ -103,7 +103,7 @@ pub(crate) async fn series_of_removed_rules(
     let unlisted = replicated.rules.iter().filter(|rule| rule.is_unlisted).map(|rule| &rule.identity);
     let removed = unlisted.filter(|rule| !current.iter().any(|other| other.is_same(rule))).cloned();
     let rules = removed.map(|RuleIdentity { name, expression, labels, .. }| {
-        Rule::Recording(RecordingRule { name, query: expression.clone(), source: expression, labels })
+        Rule::Recording(RecordingRule { name, query: expression.clone(), source: expression, labels, metadata: None })
     });
     let group = Group { rules: rules.collect(), ..configured.group.clone() };
     Ok(restore(&ConfiguredGroup { group, ..configured.clone() }, store, now, outage).await?.open_series())

@@ -73,8 +73,13 @@ fn print_rule(rule: &file::Rule) -> String {
         duration("keep_firing_for", rule.keep_firing_for),
         map("labels", &rule.labels),
         map("annotations", &rule.annotations),
+        rule.metadata.as_ref().map(|metadata| print_metadata(&metadata.value)).unwrap_or_default(),
     ];
     list_item(&keys.concat())
+}
+
+fn print_metadata(file::Metadata { metric_type, unit, help }: &file::Metadata) -> String {
+    format!("metadata: {{type: {}, unit: {}, help: {}}}\n", quote(&metric_type.value), quote(unit), quote(help))
 }
 
 fn text(key: &str, value: &str) -> String {
@@ -109,7 +114,7 @@ query_offset: 0s
 limit: 3
 labels: &shared {on: yes, empty: ""}
 rules:
-- {record: r, expr: 1, labels: *shared}
+- {record: r, expr: 1, labels: *shared, metadata: {type: gauge, help: 'a: "b"'}}
 - alert: A
   expr: |
     up{b="1",a="2"}

@@ -73,6 +73,14 @@ fn invalid_rules_are_rejected_with_the_errors_of_prometheus() {
             "alert: A\nexpr: up\nannotations: {a: '{{ nosuch }}'}",
             "group \"g\", rule 1, \"A\": annotation \"a\": template: __alert_A:1: function \"nosuch\" not defined",
         ),
+        (
+            "record: a\nexpr: up\nmetadata: {type: untyped}",
+            "6:22: group \"g\", rule 1, \"a\": invalid metric type \"untyped\" in recording rule",
+        ),
+        (
+            "alert: A\nexpr: up\nmetadata: {help: h}",
+            "6:15: group \"g\", rule 1, \"A\": invalid field 'metadata' in alerting rule",
+        ),
         ("alert: A\nexpr: up\nfor: soon", "not a valid duration string: \"soon\""),
     ] {
         assert_eq!(errors(&one_rule(rule)), [error], "{rule}");
@@ -144,4 +152,23 @@ fn rules_that_overwrite_each_other_are_found() {
     let text = "groups:\n- name: g\n  rules:\n  - {record: a, expr: up}\n  - {record: a, expr: down, labels: {x: y}}\n  - {record: a, expr: down}\n  - {record: a, expr: x}\n";
     let groups = read(text);
     assert_eq!(duplicates(&groups).into_iter().collect::<Vec<_>>(), [("a", Default::default())]);
+}
+
+#[test]
+fn the_type_and_unit_of_a_rule_are_labels_only_with_their_feature() {
+    for (metadata, type_and_unit_labels, expected) in [
+        ("type: gauge, unit: seconds", false, vec![]),
+        ("type: gauge, unit: seconds", true, vec![("__type__", "gauge"), ("__unit__", "seconds")]),
+        ("type: counter", true, vec![("__type__", "counter"), ("__unit__", "")]),
+        ("unit: bytes", true, vec![("__type__", ""), ("__unit__", "bytes")]),
+        ("type: unknown", true, vec![]),
+    ] {
+        let text = one_rule(&format!("record: a\nexpr: up\nmetadata: {{help: h, {metadata}}}"));
+        let parser = ParserOptions { type_and_unit_labels, ..ParserOptions::default() };
+        let groups = read_groups(&text, UnknownKeys::Rejected, &parser).unwrap().groups;
+        let rule = &groups[0].rules[0];
+        assert_eq!(Vec::from_iter(rule.labels()), expected, "{metadata}");
+        let Rule::Recording(rule) = rule else { panic!("{rule:?}") };
+        assert_eq!(rule.metadata.as_ref().unwrap().help, "h");
+    }
 }

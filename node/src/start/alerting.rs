@@ -11,6 +11,7 @@ use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_model::TenantId;
 use pharos_remote_write::manager::{Origin, RemoteWrite};
 use pharos_remote_write::{Clients, KnownMetadata, Metrics as RemoteWriteMetrics};
+use pharos_rules::manager::RuleManager;
 use pharos_write::remote_write::LedPartitions;
 
 use super::ingestion::Ingestion;
@@ -88,11 +89,11 @@ impl Alerting {
 
         // Only now does this node know all of its targets.
         ingestion.scrapes.serve_peers(&node.handlers);
-        let remote_write = start_remote_write(store, ingestion, loaded)?;
 
         let notifiers: Vec<Arc<dyn Notifier>> = vec![alertmanagers.notifier(), alertmanager.clone()];
         let threads = store.query_threads.rule_groups();
         let rules = Rules::new(rule_store.clone(), led.clone(), notifiers, flags, url.clone(), threads, registry)?;
+        let remote_write = start_remote_write(store, ingestion, rules.manager().clone(), loaded)?;
         rules.apply(rule_files, &own_objects.groups, loaded).await;
 
         let of_tenants = objects.alerting.clone();
@@ -134,12 +135,17 @@ impl Alerting {
     }
 }
 
-fn start_remote_write(store: &OpenStore, ingestion: &Ingestion, loaded: &Loaded) -> Result<RemoteWrite, StartError> {
+fn start_remote_write(
+    store: &OpenStore,
+    ingestion: &Ingestion,
+    rules: Arc<RuleManager>,
+    loaded: &Loaded,
+) -> Result<RemoteWrite, StartError> {
     let OpenStore { node, registry, .. } = store;
     let scrapes = ingestion.scrapes.clone();
     let metadata = KnownMetadata::new(move || {
         let families = scrapes.families(&TenantId::anonymous(), None).into_iter();
-        families.map(|family| (family.name, family.metadata)).collect()
+        families.map(|family| (family.name, family.metadata)).chain(rules.recorded_metadata()).collect()
     });
     let cluster = http::HeaderValue::from_str(node.cluster_id()).expect("a cluster's id is a hexadecimal number");
 

@@ -53,6 +53,9 @@ pub struct ParserOptions {
     pub extended_range_selectors: bool,
     /// `promql-binop-fill-modifiers`: `fill`, `fill_left`, `fill_right`.
     pub binop_fill_modifiers: bool,
+    /// `type-and-unit-labels`: in a rule file, the type and unit in a rule's `metadata` are labels. Expressions are
+    /// parsed alike with and without it.
+    pub type_and_unit_labels: bool,
 }
 
 impl ParserOptions {
@@ -62,6 +65,7 @@ impl ParserOptions {
         duration_expressions: true,
         extended_range_selectors: true,
         binop_fill_modifiers: true,
+        type_and_unit_labels: true,
     };
     /// All features disabled.
     pub const NONE: Self = Self {
@@ -69,6 +73,7 @@ impl ParserOptions {
         duration_expressions: false,
         extended_range_selectors: false,
         binop_fill_modifiers: false,
+        type_and_unit_labels: false,
     };
 }
 

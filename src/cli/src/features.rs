@@ -7,10 +7,11 @@ use pharos_promql::ParserOptions;
 
 use super::print_line;
 
-const FEATURES: [&str; 5] = [
+const FEATURES: [&str; 6] = [
     "promql-experimental-functions",
     "promql-binop-fill-modifiers",
     "promql-delayed-name-removal",
+    "type-and-unit-labels",
     // These two are always enabled.
     "promql-duration-expr",
     "promql-extended-range-selectors",

@@ -143,6 +143,7 @@ mod tests {
                 query: query.to_owned(),
                 source: query.to_owned(),
                 labels: BTreeMap::new(),
+                metadata: None,
             })
         });
         let group = Group {

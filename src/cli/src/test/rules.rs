@@ -72,6 +72,7 @@ pub(super) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         engine: EngineOptions {
             parser: features::parser_options(matches)?,
             delayed_name_removal: features::has(matches, "promql-delayed-name-removal"),
+            type_and_unit_labels: features::has(matches, "type-and-unit-labels"),
             ..EngineOptions::default()
         },
     });

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use pharos_model::labels::quote;
+
 use super::block::{Validate, block};
-use super::error::Invalid;
+use super::error::{Invalid, refuse};
 use super::http::{HttpClientConfig, is_reserved_header};
 use super::name_validation::NameValidation;
 use super::remote_auth::{AzureAdConfig, GoogleIamConfig, SigV4Config};
@@ -24,9 +26,12 @@ block! {
             write_relabel_configs: Vec<RelabelConfig>,
             name: String,
             send_exemplars: bool,
-            send_native_histograms: bool,
+            /// An absent key means true if there is a `mode`, and false otherwise.
+            send_native_histograms: Option<bool>,
             round_robin_dns: bool,
             protobuf_message: WriteMessage = WriteMessage::V1,
+            /// `none` is stored as an absent key.
+            mode [blank]: Option<WriteMode>,
             failed_request_logging: bool,
         }
         inline { http: HttpClientConfig = HttpClientConfig { enable_http2: false, ..HttpClientConfig::default() }, }
@@ -48,6 +53,18 @@ names! {
         "invalid protobuf_message value: unknown type for remote write protobuf message {text}, \
          supported: prometheus.WriteRequest, io.prometheus.write.v2.Request"
     );
+}
+
+names! {
+    /// What a sender of remote write 2.0 promises, so that the destination needs no state to translate a request.
+    pub enum WriteMode {
+        Unrestricted = "none",
+        /// Every series has a type, and no histogram is spread over several series.
+        Stateless = "stateless",
+        /// In addition, every cumulative sample has a start timestamp.
+        StatelessSt = "stateless-st",
+    }
+    bad = |text: &str| format!("unknown remote write mode {}, supported: none, stateless, stateless-st", quote(text));
 }
 
 block! {
@@ -127,6 +144,7 @@ impl Validate for RemoteWriteConfig {
             return Err(Invalid::new("url for remote_write is empty"));
         }
         check_headers(&self.headers)?;
+        self.check_mode()?;
         self.http.check()?;
         self.queue_config.validate()?;
 
@@ -182,6 +200,43 @@ fn check_headers(headers: &BTreeMap<String, String>) -> Result<(), Invalid> {
 }
 
 impl RemoteWriteConfig {
+    fn check_mode(&mut self) -> Result<(), Invalid> {
+        self.mode = self.mode.filter(|mode| *mode != WriteMode::Unrestricted);
+        let Some(mode) = self.mode else { return Ok(()) };
+
+        let mode = quote(mode.as_str());
+        let message = self.protobuf_message;
+        refuse(
+            message != WriteMessage::V2,
+            format!("mode {mode} is only supported with protobuf message \"{}\", got \"{message}\"", WriteMessage::V2),
+        )?;
+        refuse(
+            self.convert_nhcb_to_classic,
+            format!("convert_nhcb_to_classic cannot be enabled when remote_write mode is {mode}"),
+        )?;
+        refuse(
+            self.send_native_histograms == Some(false),
+            format!("send_native_histograms cannot be false when remote_write mode is {mode}"),
+        )
+    }
+
+    /// Checks that the server has the features without which the `mode` would drop samples.
+    ///
+    /// Types must be labels. A node has the metadata only of the targets that it scrapes, but sends the series of all.
+    pub fn check_features(&self, has_feature: impl Fn(&str) -> bool) -> Result<(), Invalid> {
+        let Some(mode) = self.mode else { return Ok(()) };
+        let require = |feature: &str| {
+            refuse(!has_feature(feature), format!("remote_write mode \"{mode}\" requires --enable-feature={feature}"))
+        };
+
+        require("type-and-unit-labels")?;
+        if mode == WriteMode::StatelessSt { require("st-storage") } else { Ok(()) }
+    }
+
+    pub fn sends_native_histograms(&self) -> bool {
+        self.send_native_histograms.unwrap_or(self.mode.is_some())
+    }
+
     /// Runs the checks that depend on the name validation scheme.
     pub fn validate(&self, validation: NameValidation) -> Result<(), Invalid> {
         self.write_relabel_configs.iter().try_for_each(|rule| rule.validate(validation))

@@ -640,3 +640,29 @@ fn legacy_names_are_escaped_unless_said_otherwise() {
         EscapingScheme::Dots
     );
 }
+
+#[test]
+fn a_mode_of_remote_write_needs_version_2_native_histograms_and_features() {
+    let text = |keys: &str| format!("remote_write: [{{url: 'http://h', {keys}}}]");
+    let entry = |keys: &str| load_text(&text(keys)).unwrap().config.remote_write[0].clone();
+    let version2 = "protobuf_message: io.prometheus.write.v2.Request";
+    for (keys, expected) in [
+        ("mode: stateless".to_owned(), "is only supported with protobuf message"),
+        ("mode: other".to_owned(), "unknown remote write mode \"other\""),
+        (format!("{version2}, mode: stateless, convert_nhcb_to_classic: true"), "convert_nhcb_to_classic cannot be"),
+        (format!("{version2}, mode: stateless, send_native_histograms: false"), "send_native_histograms cannot be"),
+    ] {
+        let error = error_of(&text(&keys));
+        assert!(error.contains(expected), "{error}");
+    }
+
+    let plain = entry("mode: none");
+    assert_eq!((plain.mode, plain.sends_native_histograms(), plain.check_features(|_| false)), (None, false, Ok(())));
+
+    let strict = entry(&format!("{version2}, mode: stateless-st"));
+    assert!(strict.sends_native_histograms() && strict.check_features(|_| true).is_ok());
+    for missing in ["type-and-unit-labels", "st-storage"] {
+        let error = strict.check_features(|feature| feature != missing).unwrap_err().to_string();
+        assert_eq!(error, format!("remote_write mode \"stateless-st\" requires --enable-feature={missing}"));
+    }
+}

@@ -65,6 +65,7 @@ impl<'a> Source<'a> {
             Origin::File => load_with(&name, &Disk, &environment, defaults(flags))?,
             Origin::Document { .. } => load_document(&name, self.text.to_owned(), flags)?,
         };
+        check_features(&name, &loaded, flags)?;
         loaded.warnings.extend(remote_write_in_dry_run(flags, &loaded.config).map(str::to_owned));
         Ok(loaded)
     }
@@ -99,6 +100,7 @@ pub(super) fn check(text: &str, flags: &ServerFlags, clock: &Arc<dyn Clock>) -> 
     }
     let name = PathBuf::from(format!("document {CONFIG_DOCUMENT}"));
     let mut loaded = load_document(&name, text.to_owned(), flags).map_err(|error| error.to_string())?;
+    check_features(&name, &loaded, flags).map_err(|error| error.to_string())?;
     // Missing files are only warnings, because other nodes may have different files.
     loaded.warnings.extend(check_files(&loaded, &Disk).unwrap_or_else(|error| vec![error.to_string()]));
     check_clients_and_credentials(&loaded, &client_context(Arc::clone(clock))).map_err(|error| error.to_string())?;
@@ -114,6 +116,13 @@ fn read_rules(loaded: &Loaded, flags: &ServerFlags) -> Result<RuleFiles, String>
 fn load_document(name: &Path, text: String, flags: &ServerFlags) -> Result<Loaded, ConfigError> {
     let dir = flags.config_file.parent().unwrap_or(Path::new(""));
     load_text(ConfigText { name, dir, text }, &Disk, &environment, defaults(flags))
+}
+
+/// Checks that this node has the feature flags that the configuration needs.
+fn check_features(name: &Path, loaded: &Loaded, flags: &ServerFlags) -> Result<(), ConfigError> {
+    let mut entries = loaded.config.remote_write.iter();
+    let checked = entries.try_for_each(|entry| entry.check_features(|feature| flags.feature(feature)));
+    checked.map_err(|invalid| ConfigError::Invalid { path: name.to_owned(), invalid })
 }
 
 fn is_blank(text: &str) -> bool {

@@ -325,9 +325,9 @@ impl Runner {
             self.sender.metrics.set_highest_sent(until_ms);
         }
 
-        let left = filler.left;
-        self.sender.metrics.count_dropped(DropReason::DroppedSeries, left.dropped_series);
-        self.sender.metrics.count_dropped(DropReason::CustomBuckets, left.custom_buckets);
+        for reason in DropReason::ALL {
+            self.sender.metrics.count_dropped(reason, filler.left.counts(reason));
+        }
         let series = filler.series;
         // Discard the batch builder if delivery failed, because it has marked exemplars as sent that may not have been.
         RoundOutcomes { rounds: sent, series, filler: all_arrived.then_some(filler) }

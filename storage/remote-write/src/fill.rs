@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use pharos_config::remote::WriteMessage;
+use pharos_config::remote::{WriteMessage, WriteMode};
 use pharos_model::{PartitionId, TimeRange, TimestampMs};
 
 use crate::batch::{Batch, Counts, FloatSample, HistogramSample};
@@ -11,6 +11,8 @@ use crate::classic::{ClassicLayouts, ClassicSeries};
 use crate::destination::{Destination, shard_of};
 use crate::exemplars::Exemplars;
 use crate::labels::Relabeller;
+use crate::metrics::DropReason;
+use crate::mode::SeriesDemands;
 use crate::position::{Behind, Position};
 use crate::source::{SeriesBatch, SeriesExemplars, SeriesSamples, SourceError};
 
@@ -91,9 +93,16 @@ impl WantedTimes {
 
 /// The number of samples that were not sent, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SkippedSamples {
-    pub dropped_series: Counts,
-    pub custom_buckets: Counts,
+pub(crate) struct SkippedSamples([Counts; DropReason::ALL.len()]);
+
+impl SkippedSamples {
+    pub(crate) fn counts(&self, reason: DropReason) -> Counts {
+        self.0[reason as usize]
+    }
+
+    fn counts_mut(&mut self, reason: DropReason) -> &mut Counts {
+        &mut self.0[reason as usize]
+    }
 }
 
 /// A builder that fills batches for each shard.
@@ -106,6 +115,7 @@ pub(crate) struct Filler {
     /// histograms.
     classic: Option<ClassicLayouts>,
     message: WriteMessage,
+    mode: Option<WriteMode>,
     /// The batch that is being filled for each shard.
     open: Vec<Batch>,
     full: VecDeque<(usize, Batch)>,
@@ -121,9 +131,10 @@ impl Filler {
         Self {
             relabeller: Relabeller::new(external_labels.clone(), config.write_relabel_configs.clone(), *validation),
             batch_max: destination.batch_max(),
-            histograms: config.send_native_histograms,
+            histograms: config.sends_native_histograms(),
             classic: config.convert_nhcb_to_classic.then(ClassicLayouts::default),
             message: config.protobuf_message,
+            mode: config.mode,
             open: Vec::new(),
             full: VecDeque::new(),
             exemplars: Exemplars::default(),
@@ -179,11 +190,13 @@ impl Filler {
 
         let shard = shard_of(series.labels, self.open.len());
         let Some(labels) = self.relabeller.relabel(series.labels) else {
-            self.left.dropped_series.floats += counts.floats;
-            self.left.dropped_series.histograms += counts.histograms;
+            let dropped = self.left.counts_mut(DropReason::DroppedSeries);
+            dropped.floats += counts.floats;
+            dropped.histograms += counts.histograms;
             return;
         };
         self.series += 1;
+        let demands = self.mode.map(|mode| SeriesDemands::new(mode, labels));
 
         let mut room = SeriesBuffer {
             batch: &mut self.open[shard],
@@ -199,7 +212,10 @@ impl Filler {
             series.ts.iter().zip(series.values).enumerate().filter(|(_, (ts, _))| times.contain(**ts))
         {
             let sample = FloatSample { ts: *ts, value: *value, start_ts: start_of(series.start_ts, i) };
-            room.for_one_more().push_float(sample);
+            match demands.and_then(|demands| demands.float_violation(&sample)) {
+                Some(reason) => self.left.counts_mut(reason).floats += 1,
+                None => room.for_one_more().push_float(sample),
+            }
         }
 
         let histograms =
@@ -217,12 +233,16 @@ impl Filler {
                 continue;
             }
             if histogram.uses_custom_buckets() && self.message == WriteMessage::V1 {
-                self.left.custom_buckets.histograms += 1;
+                self.left.counts_mut(DropReason::CustomBuckets).histograms += 1;
                 continue;
             }
 
             let start_ts = start_of(series.histogram_start_ts, i);
-            room.for_one_more().push_histogram(HistogramSample { ts: *ts, histogram: histogram.clone(), start_ts });
+            let sample = HistogramSample { ts: *ts, histogram: histogram.clone(), start_ts };
+            match demands.and_then(|demands| demands.histogram_violation(&sample)) {
+                Some(reason) => self.left.counts_mut(reason).histograms += 1,
+                None => room.for_one_more().push_histogram(sample),
+            }
         }
 
         if !converted.is_empty() {

@@ -26,6 +26,7 @@ mod labels;
 mod metadata;
 mod metadata_by_name;
 mod metadata_cache;
+mod mode;
 
 mod batch;
 mod encode;

@@ -25,16 +25,30 @@ pub(crate) enum DropReason {
     DroppedSeries,
     /// Version 1.0 does not support custom buckets.
     CustomBuckets,
+    /// This reason and the next two are violations of the destination's `mode`.
+    ClassicHistogram,
+    MissingType,
+    MissingStart,
 }
 
 impl DropReason {
-    const ALL: [Self; 3] = [Self::TooOld, Self::DroppedSeries, Self::CustomBuckets];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::TooOld,
+        Self::DroppedSeries,
+        Self::CustomBuckets,
+        Self::ClassicHistogram,
+        Self::MissingType,
+        Self::MissingStart,
+    ];
 
     fn as_str(self) -> &'static str {
         match self {
             Self::TooOld => "too_old",
             Self::DroppedSeries => "dropped_series",
             Self::CustomBuckets => "nhcb_in_rw1_not_supported",
+            Self::ClassicHistogram => "classic_histogram_not_allowed",
+            Self::MissingType => "missing_metadata_type",
+            Self::MissingStart => "missing_start_timestamp",
         }
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
-use pharos_config::remote::WriteMessage;
+use pharos_config::remote::{WriteMessage, WriteMode};
 use pharos_http_client::quote_body;
 use pharos_model::Clock;
 use pharos_model::causes::with_causes;
@@ -290,7 +290,7 @@ impl Sender {
         let mut headers = self.destination.headers.clone();
         let (content_type, version) = match message {
             WriteMessage::V1 => ("application/x-protobuf", "0.1.0"),
-            WriteMessage::V2 => ("application/x-protobuf;proto=io.prometheus.write.v2.Request", "2.0.0"),
+            WriteMessage::V2 => (content_type_of_version2(self.destination.config.mode), "2.0.0"),
         };
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         headers.insert(CONTENT_ENCODING, HeaderValue::from_static("snappy"));
@@ -349,6 +349,14 @@ struct DestinationResponse {
 impl DestinationResponse {
     fn reason(&self) -> String {
         format!("server returned HTTP status {}: {}", self.status, self.text.trim())
+    }
+}
+
+fn content_type_of_version2(mode: Option<WriteMode>) -> &'static str {
+    match mode {
+        None | Some(WriteMode::Unrestricted) => "application/x-protobuf;proto=io.prometheus.write.v2.Request",
+        Some(WriteMode::Stateless) => "application/x-protobuf;proto=io.prometheus.write.v2.Request;mode=stateless",
+        Some(WriteMode::StatelessSt) => "application/x-protobuf;proto=io.prometheus.write.v2.Request;mode=stateless-st",
     }
 }
 

@@ -77,3 +77,14 @@ fn version_2_sends_metadata_with_each_series() {
     // The help string follows the three symbols of the labels, and the unit is the empty string.
     assert!(request.ends_with(&[42, 4, 8, 2, 24, 4]), "{request:?}");
 }
+
+#[test]
+fn version_2_takes_the_type_and_unit_from_the_labels() {
+    let mut batch = Batch::default();
+    batch
+        .begin_series(LabelSet::from_pairs([("__name__", "m"), ("__type__", "counter"), ("__unit__", "s")]).as_bytes());
+    batch.push_float(FloatSample { ts: 300, value: 1.0, start_ts: 0 });
+    let request = encode(WriteMessage::V2, &batch, &MetadataByName::default());
+    // The unit is the last of the six symbols of the labels.
+    assert!(request.ends_with(&[42, 4, 8, 1, 32, 6]), "{request:?}");
+}

@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use pharos_model::Metadata;
-use pharos_model::labels::{METRIC_NAME, iter_canonical};
+use pharos_model::labels::{METRIC_NAME, TYPE_LABEL, UNIT_LABEL, iter_canonical, value_in};
+use pharos_model::{Metadata, MetricType};
 
 use super::histogram;
 use super::protobuf::{put_bytes, put_double, put_integer, put_integers};
@@ -74,10 +74,10 @@ pub(super) fn encode<'a>(batch: &'a Batch, metadata: &'a MetadataByName) -> Vec<
             put_bytes(&mut series_bytes, 4, &bytes);
         }
 
-        let name = iter_canonical(series.labels).find(|label| label.name == METRIC_NAME);
-        if let Some(metadata) = name.and_then(|label| metadata.of_series(label.value)) {
-            bytes.clear();
-            put_metadata(&mut bytes, metadata, &mut symbols);
+        let known = value_in(series.labels, METRIC_NAME).and_then(|name| metadata.of_series(name));
+        bytes.clear();
+        put_metadata(&mut bytes, series.labels, known, &mut symbols);
+        if !bytes.is_empty() {
             put_bytes(&mut series_bytes, 5, &bytes);
         }
 
@@ -89,9 +89,16 @@ pub(super) fn encode<'a>(batch: &'a Batch, metadata: &'a MetadataByName) -> Vec<
     out
 }
 
-fn put_metadata<'a>(out: &mut Vec<u8>, metadata: &'a Metadata, symbols: &mut Symbols<'a>) {
-    let Metadata { metric_type, help, unit } = metadata;
-    put_integer(out, 1, type_number(*metric_type));
-    put_integer(out, 3, symbols.number(help));
-    put_integer(out, 4, symbols.number(unit));
+/// Appends the metadata of a series, if it has any. Its type and unit labels take precedence over what this node knows
+/// about the metric.
+fn put_metadata<'a>(out: &mut Vec<u8>, labels: &'a [u8], known: Option<&'a Metadata>, symbols: &mut Symbols<'a>) {
+    let metric_type = value_in(labels, TYPE_LABEL).and_then(MetricType::parse).or(known.map(|it| it.metric_type));
+    let unit = value_in(labels, UNIT_LABEL).or(known.map(|it| it.unit.as_str()));
+    if metric_type.is_none() && unit.is_none() {
+        return;
+    }
+
+    put_integer(out, 1, type_number(metric_type.unwrap_or_default()));
+    put_integer(out, 3, symbols.number(known.map_or("", |it| it.help.as_str())));
+    put_integer(out, 4, symbols.number(unit.unwrap_or_default()));
 }

@@ -84,13 +84,24 @@ fn a_long_series_goes_in_several_batches() {
 #[test]
 fn histograms_go_where_they_are_wanted_and_known() {
     let (batches, left) = sent(", send_native_histograms: true", 5, &[], &[]);
-    assert_eq!((batches, left.custom_buckets.histograms), (vec![vec![6, 7, 8]], 1));
+    assert_eq!((batches, left.counts(DropReason::CustomBuckets).histograms), (vec![vec![6, 7, 8]], 1));
     let (batches, left) =
         sent(", send_native_histograms: true, protobuf_message: io.prometheus.write.v2.Request", 5, &[], &[]);
     assert_eq!((batches, left), (vec![vec![6, 7, 8, 9]], SkippedSamples::default()));
     let (batches, left) =
         sent(", write_relabel_configs: [{source_labels: [__name__], regex: m, action: drop}]", 5, &[], &[]);
-    assert_eq!((batches.len(), left.dropped_series.floats), (0, 2));
+    assert_eq!((batches.len(), left.counts(DropReason::DroppedSeries).floats), (0, 2));
+}
+
+#[test]
+fn a_mode_drops_samples_by_the_type_that_relabelling_leaves() {
+    let mode = ", protobuf_message: io.prometheus.write.v2.Request, mode: stateless";
+    let (batches, left) = sent(mode, 5, &[], &[]);
+    assert_eq!((batches.len(), left.counts(DropReason::MissingType).samples()), (0, 4));
+
+    let typed = format!("{mode}, write_relabel_configs: [{{target_label: __type__, replacement: histogram}}]");
+    let (batches, left) = sent(&typed, 5, &[], &[]);
+    assert_eq!((batches, left.counts(DropReason::ClassicHistogram).floats), (vec![vec![8, 9]], 2));
 }
 
 #[test]

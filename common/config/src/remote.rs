@@ -1,6 +1,6 @@
 //! The `remote_write` and `remote_read` sections. This module only parses and validates them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use pharos_model::labels::quote;
@@ -81,6 +81,8 @@ block! {
             /// Unlike in Prometheus, an absent key means true, because the samples wait on disk.
             retry_on_http_429: Option<bool>,
             sample_age_limit: PromDuration,
+            /// Series with the same values of these labels are sent in the same requests.
+            shard_by_labels: Vec<String>,
         }
     }
 }
@@ -239,6 +241,13 @@ impl RemoteWriteConfig {
 
     /// Runs the checks that depend on the name validation scheme.
     pub fn validate(&self, validation: NameValidation) -> Result<(), Invalid> {
+        let mut seen = BTreeSet::new();
+        for name in &self.queue_config.shard_by_labels {
+            let place = format!("label name {} in remote write queue shard_by_labels", quote(name));
+            refuse(!validation.is_label_name(name), format!("invalid {place}"))?;
+            refuse(!seen.insert(name), format!("duplicate {place}"))?;
+        }
+
         self.write_relabel_configs.iter().try_for_each(|rule| rule.validate(validation))
     }
 

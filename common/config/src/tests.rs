@@ -666,3 +666,13 @@ fn a_mode_of_remote_write_needs_version_2_native_histograms_and_features() {
         assert_eq!(error, format!("remote_write mode \"stateless-st\" requires --enable-feature={missing}"));
     }
 }
+
+#[test]
+fn shard_by_labels_has_distinct_label_names() {
+    let text =
+        |names: &str| format!("remote_write: [{{url: 'http://h', queue_config: {{shard_by_labels: [{names}]}}}}]");
+    let loaded = load_text(&text("job, instance")).unwrap();
+    assert_eq!(loaded.config.remote_write[0].queue_config.shard_by_labels, ["job", "instance"]);
+    assert_eq!(error_of(&text("job, job")), "duplicate label name \"job\" in remote write queue shard_by_labels");
+    assert_eq!(error_of(&text("''")), "invalid label name \"\" in remote write queue shard_by_labels");
+}

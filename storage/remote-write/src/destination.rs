@@ -10,7 +10,7 @@ use pharos_http_client::cloud::secret_header;
 use pharos_http_client::{ClientError, HttpClient};
 use pharos_model::LabelSet;
 use pharos_model::backoff::Backoff;
-use twox_hash::{XxHash3_64, XxHash3_128};
+use twox_hash::XxHash3_128;
 use url::Url;
 
 use crate::clients::Clients;
@@ -128,9 +128,4 @@ impl Destination {
 /// Returns the URL with its credentials masked.
 fn shown(entry: &RemoteWriteConfig) -> String {
     entry.url.as_ref().map(ToString::to_string).unwrap_or_default()
-}
-
-/// Returns the index of the shard that sends a series.
-pub(crate) fn shard_of(labels: &[u8], shards: usize) -> usize {
-    (XxHash3_64::oneshot(labels) % shards.max(1) as u64) as usize
 }

@@ -8,12 +8,13 @@ use pharos_model::{PartitionId, TimeRange, TimestampMs};
 
 use crate::batch::{Batch, Counts, FloatSample, HistogramSample};
 use crate::classic::{ClassicLayouts, ClassicSeries};
-use crate::destination::{Destination, shard_of};
+use crate::destination::Destination;
 use crate::exemplars::Exemplars;
 use crate::labels::Relabeller;
 use crate::metrics::DropReason;
 use crate::mode::SeriesDemands;
 use crate::position::{Behind, Position};
+use crate::sharding::Sharding;
 use crate::source::{SeriesBatch, SeriesExemplars, SeriesSamples, SourceError};
 
 /// The number of full batches at which reading pauses until they have been passed to the shards.
@@ -109,6 +110,7 @@ impl SkippedSamples {
 #[derive(Debug)]
 pub(crate) struct Filler {
     relabeller: Relabeller,
+    sharding: Sharding,
     batch_max: usize,
     histograms: bool,
     /// The cached bucket bounds of histograms with custom buckets. `None` unless those histograms are sent as classic
@@ -130,6 +132,7 @@ impl Filler {
         let Destination { external_labels, config, validation, .. } = destination;
         Self {
             relabeller: Relabeller::new(external_labels.clone(), config.write_relabel_configs.clone(), *validation),
+            sharding: Sharding::new(config.queue_config.shard_by_labels.clone(), destination.batch_max()),
             batch_max: destination.batch_max(),
             histograms: config.sends_native_histograms(),
             classic: config.convert_nhcb_to_classic.then(ClassicLayouts::default),
@@ -148,6 +151,7 @@ impl Filler {
         self.open = vec![Batch::default(); shards];
         self.message = message;
         self.full.clear();
+        self.sharding.begin_cycle();
         (self.left, self.series) = (SkippedSamples::default(), 0);
     }
 
@@ -188,7 +192,6 @@ impl Filler {
             return;
         }
 
-        let shard = shard_of(series.labels, self.open.len());
         let Some(labels) = self.relabeller.relabel(series.labels) else {
             let dropped = self.left.counts_mut(DropReason::DroppedSeries);
             dropped.floats += counts.floats;
@@ -196,6 +199,7 @@ impl Filler {
             return;
         };
         self.series += 1;
+        let shard = self.sharding.shard_of(series.labels, labels, self.open.len());
         let demands = self.mode.map(|mode| SeriesDemands::new(mode, labels));
 
         let mut room = SeriesBuffer {

@@ -27,6 +27,7 @@ mod metadata;
 mod metadata_by_name;
 mod metadata_cache;
 mod mode;
+mod sharding;
 
 mod batch;
 mod encode;

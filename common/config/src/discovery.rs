@@ -22,7 +22,7 @@ use super::scalar::{PromDuration, RedactedUrl, join_dir, names};
 
 pub use aws::{
     AwsConfig, AwsRole, AwsSdConfig, AwsTargets, Ec2SdConfig, EcsSdConfig, ElasticacheSdConfig, LightsailSdConfig,
-    MskSdConfig, RdsSdConfig,
+    MqSdConfig, MskSdConfig, RdsSdConfig,
 };
 pub use containers::{
     AttachMetadata, DockerSdConfig, DockerSwarmSdConfig, Filter as DockerFilter, KubernetesRole, KubernetesSdConfig,
@@ -105,6 +105,7 @@ mechanisms! {
     lightsail_sd_configs: LightsailSdConfig,
     linode_sd_configs: LinodeSdConfig,
     marathon_sd_configs: MarathonSdConfig,
+    mq_sd_configs: MqSdConfig,
     msk_sd_configs: MskSdConfig,
     nerve_sd_configs: NerveSdConfig,
     nomad_sd_configs: NomadSdConfig,

@@ -5,6 +5,7 @@ mod ec2;
 mod ecs;
 mod elasticache;
 mod lightsail;
+mod mq;
 mod msk;
 mod names;
 mod rds;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use pharos_config::TargetGroup;
 use pharos_config::discovery::{
     AwsConfig, AwsRole, AwsSdConfig, AwsTargets, Ec2SdConfig, EcsSdConfig, ElasticacheSdConfig, LightsailSdConfig,
-    MskSdConfig, RdsSdConfig,
+    MqSdConfig, MskSdConfig, RdsSdConfig,
 };
 
 use super::DiscoveryOptions;
@@ -33,6 +34,7 @@ pub(super) type Ec2Discovery = AwsDiscovery<Ec2SdConfig>;
 pub(super) type EcsDiscovery = AwsDiscovery<EcsSdConfig>;
 pub(super) type ElasticacheDiscovery = AwsDiscovery<ElasticacheSdConfig>;
 pub(super) type LightsailDiscovery = AwsDiscovery<LightsailSdConfig>;
+pub(super) type MqDiscovery = AwsDiscovery<MqSdConfig>;
 pub(super) type MskDiscovery = AwsDiscovery<MskSdConfig>;
 pub(super) type RdsDiscovery = AwsDiscovery<RdsSdConfig>;
 
@@ -47,6 +49,7 @@ enum Role {
     Ecs(Tasks),
     Elasticache(Service),
     Lightsail(Service),
+    Mq(Service),
     Msk(Service),
     Rds(Service),
 }
@@ -66,6 +69,7 @@ impl<C: AwsConfig> Poll for AwsDiscovery<C> {
             }),
             AwsRole::Elasticache => Role::Elasticache(service("elasticache", Protocol::Query("2015-02-02"))?),
             AwsRole::Lightsail => Role::Lightsail(service("lightsail", Protocol::Json("Lightsail_20161128"))?),
+            AwsRole::Mq => Role::Mq(service("mq", Protocol::Rest)?),
             AwsRole::Msk => Role::Msk(service("kafka", Protocol::Rest)?),
             AwsRole::Rds => Role::Rds(service("rds", Protocol::Query("2014-10-31"))?),
         };
@@ -79,6 +83,7 @@ impl<C: AwsConfig> Poll for AwsDiscovery<C> {
             Role::Ecs(tasks) => tasks.targets(wanted).await?,
             Role::Elasticache(service) => elasticache::targets(service, wanted).await?,
             Role::Lightsail(service) => lightsail::targets(service, wanted).await?,
+            Role::Mq(service) => mq::targets(service).await?,
             Role::Msk(service) => msk::targets(service, wanted).await?,
             Role::Rds(service) => rds::targets(service, wanted).await?,
         };

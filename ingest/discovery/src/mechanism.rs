@@ -67,6 +67,7 @@ mechanisms! {
     lightsail_sd_configs: aws::LightsailDiscovery,
     linode_sd_configs: hosters::LinodeDiscovery,
     marathon_sd_configs: marathon::MarathonDiscovery,
+    mq_sd_configs: aws::MqDiscovery,
     msk_sd_configs: aws::MskDiscovery,
     nerve_sd_configs: zookeeper::NerveDiscovery,
     nomad_sd_configs: nomad::NomadDiscovery,

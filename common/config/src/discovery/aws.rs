@@ -21,6 +21,7 @@ names! {
         Ecs = "ecs",
         Elasticache = "elasticache",
         Lightsail = "lightsail",
+        Mq = "mq",
         Msk = "msk",
         Rds = "rds",
     }
@@ -112,7 +113,30 @@ block! {
     }
 }
 
+block! {
+    /// Discovery of Amazon MQ brokers. It has no `port`, because the endpoints of a broker include theirs.
+    pub struct MqSdConfig {
+        keys {
+            region [always]: String,
+            endpoint [always]: String,
+            access_key: String,
+            secret_key: Secret,
+            profile: String,
+            role_arn: String,
+            external_id: String,
+            refresh_interval: PromDuration = REFRESH_INTERVAL,
+            request_concurrency: i64 = 10,
+        }
+        inline { http: HttpClientConfig, }
+    }
+}
+
 checks_with_http! {
+    MqSdConfig |sd| {
+        let got = sd.request_concurrency;
+        refuse(got <= 0, format!("mq_sd: request_concurrency must be positive, got {got}"))?;
+        check_interval(sd.refresh_interval)?;
+    }
     Ec2SdConfig |sd| {
         let text = "EC2 SD configuration filter values cannot be empty";
         refuse(sd.filters.iter().any(|filter| filter.values.is_empty()), text)?;
@@ -214,11 +238,10 @@ macro_rules! targets {
                         ..SigV4Config::default()
                     };
                     let endpoint = $sd.endpoint;
-                    let port = $sd.port;
                     let refresh_interval = $sd.refresh_interval;
                     let http = $sd.http;
                     let targets = AwsTargets::new(role, identity);
-                    AwsTargets { endpoint, port, refresh_interval, http, $( $key: $sd.$key, )* ..targets }.with_defaults()
+                    AwsTargets { endpoint, refresh_interval, http, $( $key: $sd.$key, )* ..targets }.with_defaults()
                 }
             }
         )*
@@ -226,13 +249,14 @@ macro_rules! targets {
 }
 
 targets! {
-    AwsSdConfig "aws" |sd| sd.role.expect("a configuration without a role is refused") => [filters, clusters];
-    Ec2SdConfig "ec2" |sd| AwsRole::Ec2 => [filters];
-    EcsSdConfig "ecs" |sd| AwsRole::Ecs => [clusters, request_concurrency];
-    ElasticacheSdConfig "elasticache" |sd| AwsRole::Elasticache => [clusters, request_concurrency];
-    LightsailSdConfig "lightsail" |sd| AwsRole::Lightsail => [];
-    MskSdConfig "msk" |sd| AwsRole::Msk => [clusters, request_concurrency];
-    RdsSdConfig "rds" |sd| AwsRole::Rds => [filters, clusters, request_concurrency];
+    AwsSdConfig "aws" |sd| sd.role.expect("a configuration without a role is refused") => [port, filters, clusters];
+    Ec2SdConfig "ec2" |sd| AwsRole::Ec2 => [port, filters];
+    EcsSdConfig "ecs" |sd| AwsRole::Ecs => [port, clusters, request_concurrency];
+    ElasticacheSdConfig "elasticache" |sd| AwsRole::Elasticache => [port, clusters, request_concurrency];
+    LightsailSdConfig "lightsail" |sd| AwsRole::Lightsail => [port];
+    MqSdConfig "mq" |sd| AwsRole::Mq => [request_concurrency];
+    MskSdConfig "msk" |sd| AwsRole::Msk => [port, clusters, request_concurrency];
+    RdsSdConfig "rds" |sd| AwsRole::Rds => [port, filters, clusters, request_concurrency];
 }
 
 impl AwsTargets {

@@ -45,6 +45,7 @@ const MECHANISMS: &[(&str, &str, &str, File)] = &[
     ("kuma", TOKEN, "server: 'SERVER'", PLAIN),
     ("lightsail", AWS, "", AWS_KEYS),
     ("linode", TOKEN, "", PLAIN),
+    ("mq", AWS, "", AWS_KEYS),
     ("msk", AWS, "", AWS_KEYS),
     ("nomad", TOKEN, "server: 'SERVER'", PLAIN),
     ("puppetdb", TOKEN, "url: 'SERVER', query: q", PLAIN),

@@ -23,6 +23,7 @@ const MECHANISMS: &[(&str, &str, &str, &str)] = &[
     ("puppetdb", "parameters", PUPPETDB, "include_parameters: true"),
     ("ecs", "tasks", AWS, "port: 9100"),
     ("rds", "instances", AWS, "port: 9100, filters: [{name: engine, values: [aurora-mysql, aurora-postgresql]}]"),
+    ("mq", "brokers", AWS, ""),
     ("msk", "nodes", AWS, "port: 11001"),
     ("elasticache", "caches", AWS, ""),
     ("lightsail", "instances", AWS, "port: 9100"),

@@ -26,8 +26,8 @@
 #   make peers            Installs the tools for make test. make peers-all adds those for check-deploy and jepsen, and peers-long the rest.
 #
 # Tests that read the data of other projects are skipped unless these variables name its folders:
-#   PHAROS_PROMETHEUS     The source tree of Prometheus 3.14, for its configuration files, rule files and rule tests.
-#   PHAROS_ALERTMANAGER   The source tree of Alertmanager 0.34, for its configuration files.
+#   PHAROS_PROMETHEUS     The source tree of Prometheus 3.17, for its configuration files, rule files and rule tests.
+#   PHAROS_ALERTMANAGER   The source tree of Alertmanager 0.35, for its configuration files.
 #   PHAROS_KUBE_PROMETHEUS   The manifests of kube-prometheus, for its rules and dashboards.
 #   PHAROS_PROMQLTEST     The PromQL test scripts of Prometheus 3.17.
 #   PHAROS_SCRAPES        Recorded scrapes of real exporters.

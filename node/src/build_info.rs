@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The Prometheus version that the API reports. Grafana uses it to decide which parts of the Prometheus API it may
 /// call.
-pub const PROMETHEUS_VERSION: &str = "3.16.0";
+pub const PROMETHEUS_VERSION: &str = "3.17.0";
 /// The Alertmanager version whose API v2 this binary implements. Clients use it to decide which requests they may send.
-pub const ALERTMANAGER_VERSION: &str = "0.34.0";
+pub const ALERTMANAGER_VERSION: &str = "0.35.1";
 /// The commit that the binary was built from, if it was known at build time.
 pub const REVISION: &str = match option_env!("PHAROS_REVISION") {
     Some(revision) => revision,
@@ -54,6 +54,22 @@ mod tests {
             assert!(VERSIONS[..at].iter().all(|(earlier, _)| *earlier != version), "{version} is listed twice");
             let row = format!("| [{version}](#release-{}) | {protocol} |", version.replace('.', ""));
             assert!(notes.contains(&row), "the upgrade page lacks the row {row}");
+        }
+    }
+
+    #[test]
+    fn the_documents_and_the_test_data_name_the_upstream_versions_that_are_reported() {
+        let (prometheus, _) = PROMETHEUS_VERSION.rsplit_once('.').unwrap();
+        let (alertmanager, _) = ALERTMANAGER_VERSION.rsplit_once('.').unwrap();
+        for (path, expected) in [
+            ("README.md", format!("HTTP API of Prometheus {prometheus},")),
+            ("docs/manual/differences.md", format!("Prometheus {prometheus} and Alertmanager {alertmanager},")),
+            (".ci/run", format!("upstream/prometheus-{prometheus}\"")),
+            (".ci/run", format!("upstream/alertmanager-{alertmanager}\"")),
+            ("alerting/alertmanager/src/send/http.rs", format!("\"Alertmanager/{ALERTMANAGER_VERSION}\"")),
+        ] {
+            let text = std::fs::read_to_string(format!("{}/../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+            assert!(text.contains(&expected), "{path} lacks {expected}");
         }
     }
 }

@@ -129,7 +129,7 @@ async fn everything_is_printed_as_amtool_does() {
 #[tokio::test]
 async fn a_server_of_another_release_is_warned_of() {
     let server = TestServer::start(recorded).await;
-    let warning = "Warning: amtool version (0.34.0) and alertmanager version (0.25.0) are different.\n";
+    let warning = "Warning: amtool version (0.35.1) and alertmanager version (0.25.0) are different.\n";
     let output = run_with(&server, "amtool", &["alert"], "").await;
     assert_eq!((text(&output.stderr).as_str(), output.status.code()), (warning, Some(0)));
     let output = run_with(&server, "amtool", &["--version-check", "silence"], "version-check: false\n").await;

@@ -35,9 +35,9 @@ fn a_size_in_the_units_of_kubernetes_is_refused_with_the_valid_units() {
 #[test]
 fn the_version_begins_as_that_of_the_program_that_the_binary_is_named_after() {
     for (name, expected) in [
-        ("prometheus", "prometheus, version 3.16.0 (branch: pharos-"),
-        ("alertmanager", "alertmanager, version 0.34.0 (branch: pharos-"),
-        ("amtool", "amtool, version 0.34.0 (branch: pharos-"),
+        ("prometheus", "prometheus, version 3.17.0 (branch: pharos-"),
+        ("alertmanager", "alertmanager, version 0.35.1 (branch: pharos-"),
+        ("amtool", "amtool, version 0.35.1 (branch: pharos-"),
         ("pharos", concat!("pharos ", env!("CARGO_PKG_VERSION"), " (speaks")),
     ] {
         let output = binary().arg0(name).arg("--version").output().unwrap();

@@ -82,6 +82,8 @@ fn prometheus_own_tests_of_rules_end_as_with_promtool() {
         ("bad-rules-syntax-test.yml", 1),
         ("bad-rules-error-test.yml", 1),
         ("failing.yml", 1),
+        ("experimental-functions-test.yml", 1),
+        ("--enable-feature=promql-experimental-functions experimental-functions-test.yml", 0),
         ("--run=correct --run=wrong rules_run.yml", 1),
         ("--run=correct rules_run.yml", 0),
         ("--run=wrong rules_run.yml", 1),

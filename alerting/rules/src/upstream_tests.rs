@@ -1,7 +1,7 @@
 //! Compatibility tests with Prometheus's own rule files. Files that it loads must load here, and files that it rejects
 //! must be rejected for the same reason.
 //!
-//! `PHAROS_PROMETHEUS` names a directory that has the files of Prometheus 3.14 at their original paths.
+//! `PHAROS_PROMETHEUS` names a directory that has the files of Prometheus 3.17 at their original paths.
 
 use pharos_promql::ParserOptions;
 

@@ -1,7 +1,7 @@
 //! Tests against Prometheus' own test files, which are read in place. Pharos must load every file that Prometheus loads
 //! and reject every file that Prometheus rejects, without exception.
 //!
-//! `PHAROS_PROMETHEUS` names a directory that has the files of Prometheus 3.14 at their original paths.
+//! `PHAROS_PROMETHEUS` names a directory that has the files of Prometheus 3.17 at their original paths.
 
 use std::path::Path;
 

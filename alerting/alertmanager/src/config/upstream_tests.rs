@@ -1,7 +1,7 @@
 //! Compatibility tests with the Alertmanager's own configuration files. Files that it loads must load here, and files
 //! that it rejects must be rejected for the same reason.
 //!
-//! `PHAROS_ALERTMANAGER` names a directory that has the files of Alertmanager 0.34 at their original paths.
+//! `PHAROS_ALERTMANAGER` names a directory that has the files of Alertmanager 0.35 at their original paths.
 
 use std::path::Path;
 

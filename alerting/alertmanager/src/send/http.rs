@@ -22,7 +22,7 @@ use crate::config::GoDuration;
 
 /// Services use the `User-Agent` to decide how to parse a message, so it names the Alertmanager version that Pharos is
 /// compatible with.
-const USER_AGENT: HeaderValue = HeaderValue::from_static("Alertmanager/0.34.0");
+const USER_AGENT: HeaderValue = HeaderValue::from_static("Alertmanager/0.35.1");
 /// Maximum number of bytes that are read from a response body.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");

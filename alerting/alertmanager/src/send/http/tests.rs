@@ -31,7 +31,7 @@ async fn services_know_the_alertmanager_and_the_flush() {
     let server = ok_server().await;
     assert_eq!(attempt(&test_context(), &format!("url: '{}'", server.url("/"))).await, SendResult::accepted());
     for (name, value) in
-        [("user-agent", "Alertmanager/0.34.0"), ("idempotency-key", "key"), ("content-type", "application/json")]
+        [("user-agent", "Alertmanager/0.35.1"), ("idempotency-key", "key"), ("content-type", "application/json")]
     {
         assert_eq!(server.last_header(name), value);
     }

@@ -35,6 +35,7 @@ mod report_collector;
 mod start;
 mod step_executor;
 mod stop_leases;
+mod store_proof;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -76,6 +77,7 @@ use stop_leases::StopLeases;
 
 pub use options::{MemberOptions, MemberTimes, Phase};
 pub use stop_leases::STOP_LEASE_MAX;
+pub use store_proof::{ReadStoreProof, StoreProof};
 
 /// How often [`Member::better_cluster`] probes the peers.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(3);
@@ -100,6 +102,10 @@ pub enum MemberError {
         "this node has joined cluster {expected}, but its storage path has data of cluster {found}: start it with another, empty one"
     )]
     OtherCluster { expected: String, found: String },
+    #[error(
+        "this node uses a different object store than the other nodes, so it has not joined them: set the same --object-store on all nodes"
+    )]
+    OtherStore,
 }
 
 /// A running member.

@@ -418,6 +418,8 @@ fn nodes_with_mismatched_settings_fail_with_the_reason() {
         ]);
     });
     assert!(log.contains("uses a different object store than the other nodes"), "{log}");
+    let members = cluster.nodes[0].data("/api/v1/status/cluster")["nodes"].as_array().unwrap().len();
+    assert_eq!(members, cluster.nodes.len(), "the node with the wrong store has joined");
     let log = other("unasked", &|_| {});
     assert!(log.contains("the object store has the data of cluster"), "{log}");
 }

@@ -9,6 +9,7 @@ use pharos_rpc::peers::CallError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::StoreProof;
 use super::absences::Silences;
 use crate::controller::{GroupKey, GroupReport, Guard, Step};
 use crate::group::MembershipChange;
@@ -76,6 +77,9 @@ pub(super) struct JoinRequest {
     pub http: String,
     pub zone: String,
     pub replaces: Option<NodeId>,
+    /// Release 0.3.0 sends none.
+    #[serde(default)]
+    pub store: Option<StoreProof>,
 }
 
 /// A join request. That of a query node is nested.
@@ -84,6 +88,14 @@ pub(super) struct JoinRequest {
 pub(super) enum Application {
     Storage(JoinRequest),
     Query { query: JoinRequest },
+}
+
+/// The response to a join request that need not be repeated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum JoinOutcome {
+    Admitted(JoinResponse),
+    OtherStore { other_store: bool },
 }
 
 /// The response to a successful join request.

@@ -13,6 +13,7 @@ use pharos_rpc::tls::Security;
 use pharos_rpc::transport::Transport;
 use tokio::sync::watch;
 
+use super::ReadStoreProof;
 use crate::agreed_clock::AgreedClock;
 use crate::bootstrap::{BootstrapFlags, WaitReason};
 use crate::controller::ControllerLimits;
@@ -48,6 +49,8 @@ pub struct MemberOptions {
     pub gossip: Option<GossipOptions>,
     /// The service for methods from [`pharos_rpc::peers::Method::APPLICATION`] on.
     pub embedder: Arc<dyn Service>,
+    /// Called before each join request.
+    pub read_store_proof: ReadStoreProof,
     /// Seed for all jitter.
     pub seed: u64,
     /// Receives the startup phase, including what the startup is waiting for.

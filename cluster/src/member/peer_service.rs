@@ -13,7 +13,8 @@ use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
 
 use super::address_book::{AddressBook, KnownMembers};
 use super::clocks::Time;
-use super::messages::{self, Application, JoinRequest, JoinResponse, rejected};
+use super::messages::{self, Application, JoinOutcome, JoinRequest, JoinResponse, rejected};
+use super::store_proof::{Verdict, judge};
 use super::{link_monitor, report_collector, step_executor};
 use crate::agreed_clock::AgreedClock;
 use crate::bootstrap::BootstrapFlags;
@@ -70,12 +71,12 @@ impl JoinHandler for PeerService {
     /// replicas to it.
     async fn handle_join(&self, applicant: Introduction, details: Bytes) -> Result<Bytes, CallError> {
         let spec = |http, zone| NodeSpec { id: applicant.node, peer: applicant.address, http, zone };
-        let change = match messages::decode(&details)? {
-            Application::Storage(JoinRequest { http, zone, replaces }) => {
-                MemberChange::Put { node: spec(http, zone), replaces, force: false }
+        let (change, store) = match messages::decode(&details)? {
+            Application::Storage(JoinRequest { http, zone, replaces, store }) => {
+                (MemberChange::Put { node: spec(http, zone), replaces, force: false }, store)
             }
-            Application::Query { query: JoinRequest { http, zone, replaces } } => {
-                MemberChange::PutQuery { node: spec(http, zone), replaces }
+            Application::Query { query: JoinRequest { http, zone, replaces, store } } => {
+                (MemberChange::PutQuery { node: spec(http, zone), replaces }, store)
             }
         };
 
@@ -88,6 +89,16 @@ impl JoinHandler for PeerService {
         }
 
         let node = self.node()?;
+        if let Some(proof) = store {
+            // The local metadata may lack the mark until it is current.
+            node.meta().read_topology().await.map_err(|error| rejected(with_causes(&error)))?;
+            match judge(&proof, node.meta().store().as_deref(), node.health().object_store_error.is_some()) {
+                Verdict::Admit => {}
+                Verdict::OtherStore => return Ok(messages::encode(&JoinOutcome::OtherStore { other_store: true })),
+                Verdict::Later(reason) => return Err(rejected(reason)),
+            }
+        }
+
         node.meta().change_members(change, self.clock.now_ms()).await.map_err(|error| rejected(with_causes(&error)))?;
 
         let topology = node.meta().read_topology().await.map_err(|error| rejected(with_causes(&error)))?;

@@ -20,7 +20,7 @@ use tracing::{error, info, warn};
 
 use super::address_book::{AddressBook, KnownMembers};
 use super::member_prober::MemberProber;
-use super::messages::{self, Application, JoinRequest, JoinResponse};
+use super::messages::{self, Application, JoinOutcome, JoinRequest, JoinResponse};
 use super::peer_service::{PeerService, introduction_of, known_members};
 use super::survey::survey;
 use super::{MemberError, MemberOptions, Phase};
@@ -300,7 +300,7 @@ impl MemberStarter<'_> {
                 Decision::Join { mut routes } => {
                     let route = routes.swap_remove(requested % routes.len());
                     requested += 1;
-                    if let Some(admission) = self.request_join(route).await {
+                    if let Some(admission) = self.request_join(route).await? {
                         return Ok(StartOutcome::Joined(admission));
                     }
                 }
@@ -383,11 +383,17 @@ impl MemberStarter<'_> {
 
     /// Sends a join request. On failure, reports the reason and returns `None` so that the caller retries, because the
     /// cluster may just be without a leader.
-    async fn request_join(&self, JoinRoute { via, replaces }: JoinRoute) -> Option<JoinResponse> {
+    async fn request_join(&self, JoinRoute { via, replaces }: JoinRoute) -> Result<Option<JoinResponse>, MemberError> {
         let me = introduction_of(&self.options.flags, self.own, None);
         // This node may already have been admitted by an earlier request whose response was lost.
         let replaces = replaces.filter(|node| *node != self.own);
-        let application = JoinRequest { http: self.options.http.clone(), zone: self.options.zone.clone(), replaces };
+        let proof = (self.options.read_store_proof)().await;
+        let application = JoinRequest {
+            http: self.options.http.clone(),
+            zone: self.options.zone.clone(),
+            replaces,
+            store: Some(proof.clone()),
+        };
         let application = if self.options.is_query_node {
             Application::Query { query: application }
         } else {
@@ -397,19 +403,22 @@ impl MemberStarter<'_> {
         let timeout = self.options.times.admission;
         let response = self.network.request_join(&via, &me, messages::encode(&application), timeout).await;
         let admission = match response {
-            Ok(response) => messages::decode::<JoinResponse>(&response).map_err(|error| error.to_string()),
+            Ok(response) => messages::decode::<JoinOutcome>(&response).map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
 
         match admission {
-            Ok(admission) => {
+            Ok(JoinOutcome::Admitted(admission)) => {
                 let members = admission.members.iter().cloned().collect();
                 self.book.update(KnownMembers { revision: admission.revision, members, ..KnownMembers::default() });
-                Some(admission)
+                Ok(Some(admission))
             }
+            // A new cluster may have claimed the store just after it was read.
+            Ok(JoinOutcome::OtherStore { .. }) if (self.options.read_store_proof)().await != proof => Ok(None),
+            Ok(JoinOutcome::OtherStore { .. }) => Err(MemberError::OtherStore),
             Err(reason) => {
                 self.set_phase(Phase::Joining { through: via, reason: Some(reason) });
-                None
+                Ok(None)
             }
         }
     }

@@ -134,6 +134,7 @@ impl TestCluster {
             times: MemberTimes { probe: ms(20), round: ms(50), retry: ms(50), admission: SOON, alone_after: None },
             security: Security::PlainOnLoopback,
             certificates: None,
+            read_store_proof: Arc::new(|| Box::pin(async { StoreProof::Unclaimed })),
             transport: Arc::new(self.memory.clone()),
             rpc: RpcOptions::default(),
             rpc_metrics: RpcMetrics::register(&Registry::new()).unwrap(),

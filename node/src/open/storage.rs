@@ -34,7 +34,7 @@ use pharos_write::pushgateway;
 use super::NodeContext;
 use crate::peers::formation::{is_empty, wait_after_catch_up};
 use crate::peers::load;
-use crate::peers::membership::{ClusterOpener, OpenedCluster};
+use crate::peers::membership::{ClusterOpener, OpenStore, OpenedCluster};
 
 /// A query node keeps its metadata apart, because that is deleted at each start.
 const QUERY_CLUSTER_DIR: &str = "query-cluster";
@@ -62,12 +62,13 @@ impl Storage {
     ) -> Result<Self, OpenError> {
         let NodeContext { host, clock, registry, phase, .. } = context;
         let object_metrics = ObjectMetrics::register(registry)?;
+        let open_store = || open_bucket(config, &**host, object_metrics.clone());
         if config.restore_from.is_some() && is_empty(&*host.files(), &config.storage_path.join(CLUSTER_DIR)) {
-            Box::pin(restore::check_flags(config, &open_bucket(config, &**host, object_metrics.clone())?)).await?;
+            Box::pin(restore::check_flags(config, &open_store()?)).await?;
         }
 
         let cluster_dir = cluster_dir(config, host.files())?;
-        let (stores, opened) = Box::pin(open_groups(config, &cluster_dir, context, handlers)).await?;
+        let (stores, opened) = Box::pin(open_groups(config, &cluster_dir, &open_store, context, handlers)).await?;
         let clock_file = ClockFile::new(host.files(), &cluster_dir, clock.clone());
         clock.begin(clock_file.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
 
@@ -75,7 +76,7 @@ impl Storage {
         let state_backup = StateBackup::new(config, cluster.clone(), clock.clone(), registry)?;
         let adopter = Adopter {
             cluster: cluster.clone(),
-            bucket: open_bucket(config, &**host, object_metrics.clone())?,
+            bucket: open_store()?,
             log: Arc::new(RaftHeadLog(cluster.clone())),
             clock: clock.clone(),
             host: host.clone(),
@@ -144,6 +145,7 @@ fn cluster_dir(config: &NodeConfig, files: Arc<dyn FileSystem>) -> Result<PathBu
 async fn open_groups(
     config: &NodeConfig,
     dir: &Path,
+    open_store: &OpenStore<'_>,
     context: &NodeContext,
     handlers: &Arc<Handlers>,
 ) -> Result<(Arc<Stores>, OpenedCluster), OpenError> {
@@ -165,6 +167,7 @@ async fn open_groups(
         dir,
         stores: &stores,
         application: handlers.clone(),
+        open_store,
         read_load: load::read_load(head_metrics, config.storage_path.clone(), context.shares.limit),
         wal_cache_bytes: context.shares.wal_cache,
         // No checkpoint is written before the WAL has been replayed, so the two can use the same share.

@@ -10,13 +10,14 @@ use pharos_cluster::agreed_clock::AgreedClock;
 use pharos_cluster::bootstrap::BootstrapFlags;
 use pharos_cluster::checkpoint::CheckpointPolicy;
 use pharos_cluster::controller::ControllerLimits;
-use pharos_cluster::member::{Member, MemberOptions, MemberTimes, Phase};
+use pharos_cluster::member::{Member, MemberOptions, MemberTimes, Phase, ReadStoreProof, StoreProof};
 use pharos_cluster::metrics::{ControllerMetrics, Metrics};
 use pharos_cluster::node::{self as cluster, ClusterOptions, NewIds, NodeDir, NodeOptions, OpenPartition};
 use pharos_cluster::proposer::ProposerOptions;
 use pharos_gossip::metrics::GossipMetrics;
 use pharos_gossip::{GossipOptions, GossipTimes, ReadLoad, Secrets};
 use pharos_maintenance::open_error::OpenError;
+use pharos_model::causes::with_causes;
 use pharos_model::{NodeId, Supervisor};
 use pharos_replica::config::{ClusterConfig, NodeConfig, TlsFiles};
 use pharos_replica::host::Host;
@@ -26,6 +27,7 @@ use pharos_rpc::metrics::RpcMetrics;
 use pharos_rpc::options::RpcOptions;
 use pharos_rpc::peers::Service;
 use pharos_rpc::tls::{Security, TlsOptions};
+use pharos_storage::object::Bucket;
 use pharos_wal::LogOptions;
 use prometheus::Registry;
 use tokio::sync::watch;
@@ -39,10 +41,15 @@ use crate::peers::formation::Formation;
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(100);
 /// Maximum time to wait on shutdown for commands that were already accepted.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
+/// Maximum time that a join request waits for the object store.
+const STORE_PROOF_TIMEOUT: Duration = Duration::from_secs(5);
 /// The part of a WAL record that is kept free for the framing of an entry.
 const RECORD_OVERHEAD_BYTES: u64 = 64 << 10;
 /// Maximum number of TCP ports that are tried in search of one whose UDP port is free too.
 const PORT_ATTEMPTS_MAX: usize = 10;
+
+/// Opens the object store without any check.
+pub(crate) type OpenStore<'a> = dyn Fn() -> Result<Bucket, OpenError> + Sync + 'a;
 
 /// The inputs for opening a node's Raft groups.
 pub(crate) struct ClusterOpener<'a> {
@@ -55,6 +62,7 @@ pub(crate) struct ClusterOpener<'a> {
     pub application: Arc<dyn Service>,
     /// The source of the load that the node reports.
     pub read_load: ReadLoad,
+    pub open_store: &'a OpenStore<'a>,
     /// The memory for the WAL entries that all partitions keep cached.
     pub wal_cache_bytes: usize,
     /// The memory for the WAL entries that are being replayed.
@@ -155,6 +163,7 @@ impl ClusterOpener<'_> {
             metrics: ControllerMetrics::register(self.registry)?,
             gossip: self.gossip(of_cluster)?,
             embedder: Arc::clone(&self.application),
+            read_store_proof: store_proof_reader((self.open_store)()?.for_health_checks()),
             seed,
             start_phase: self.phase.clone(),
         })
@@ -190,6 +199,20 @@ impl ClusterOpener<'_> {
             metrics: GossipMetrics::register(self.registry)?,
         }))
     }
+}
+
+fn store_proof_reader(bucket: Bucket) -> ReadStoreProof {
+    Arc::new(move || {
+        let bucket = bucket.clone();
+        Box::pin(async move {
+            match tokio::time::timeout(STORE_PROOF_TIMEOUT, bucket.read_claim()).await {
+                Ok(Ok(Some(claim))) => StoreProof::Mark(claim.mark),
+                Ok(Ok(None)) => StoreProof::Unclaimed,
+                Ok(Err(error)) => StoreProof::Unreadable(with_causes(&error)),
+                Err(_) => StoreProof::Unreadable(format!("no response within {STORE_PROOF_TIMEOUT:?}")),
+            }
+        })
+    })
 }
 
 /// Replaces the port 0 by one that is free for both TCP and UDP, because other nodes are told the port before it is

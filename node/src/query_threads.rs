@@ -7,6 +7,7 @@
 use std::io;
 use std::sync::Once;
 
+use pharos_overload::ThreadRole;
 use pharos_query::QueryRuntimes;
 use pharos_replica::host::Host;
 use tokio::runtime::{Builder, Handle};
@@ -51,6 +52,19 @@ impl QueryThreads {
     }
 }
 
+/// Returns the role of any thread of the node, given the first 15 bytes of its name.
+pub(crate) fn thread_role(name: &str) -> ThreadRole {
+    const URGENT_PREFIXES: [&str; 5] = ["query-rules", "rule-groups", "tenant-", "scrape-", "emergency"];
+
+    if URGENT_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
+        ThreadRole::Urgent
+    } else if name.starts_with("query") {
+        ThreadRole::Queries
+    } else {
+        ThreadRole::Shared
+    }
+}
+
 fn lower_priority() {
     static WARNED: Once = Once::new();
     if let Err(error) = schedule_when_idle() {
@@ -72,6 +86,17 @@ fn schedule_when_idle() -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_threads_of_requests_and_of_rules_are_told_apart_by_their_names() {
+        let role = || thread_role(std::fs::read_to_string("/proc/thread-self/comm").unwrap().trim_end());
+        let threads = QueryThreads::start(&pharos_replica::host::RealHost).unwrap();
+        let on = async |runtime: Handle| runtime.spawn(async move { role() }).await.unwrap();
+        assert_eq!(on(threads.runtimes().requests).await, ThreadRole::Queries);
+        assert_eq!(on(threads.runtimes().background).await, ThreadRole::Queries);
+        assert_eq!(on(threads.runtimes().rules).await, ThreadRole::Urgent);
+        assert_eq!(on(threads.rule_groups()).await, ThreadRole::Urgent);
+    }
 
     #[tokio::test]
     async fn only_background_threads_have_a_low_priority() {

@@ -3,14 +3,16 @@
 import json
 import os
 import select
+import time
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 from urllib.parse import urlencode
 
+import pytest
 from nodes import cluster, status
-from samples import LIFECYCLE, ONE_PARTITION, metric
-from servers import Server, eventually
+from samples import LIFECYCLE, ONE_PARTITION, compressed, metric, now, series
+from servers import WRITE_HEADERS, Server, eventually
 
 # It sorts a day of seconds for each second of a day.
 ENDLESS = "max_over_time(quantile_over_time(0.5, vector(time())[1d:1s])[1d:1s])"
@@ -56,3 +58,22 @@ def test_all_nodes_on_one_core_shed_queries_for_the_late_rule_of_one(group, phar
         for node in nodes:
             eventually("the metric counts it", lambda node=node: metric(node, 'pharos_overload_shed_requests_total{kind="query"}') > 0)
         eventually("the status names it", lambda: any("are late for lack of CPU" in problem for problem in status(nodes[0])["problems"]))
+
+
+@pytest.mark.long
+def test_rules_that_use_all_cpu_cost_another_tenant_no_request(group, pharos):
+    """The release went to its highest level, and refused pushes."""
+    rules = group.folder / "rules.yml"
+    rules.write_text(json.dumps({"groups": [{"name": name, "interval": "4s", "rules": [{"record": name, "expr": ENDLESS}]} for name in "ab"]}))
+    node = group.pharos(pharos, ONE_PARTITION, "--query.timeout=10m", config=json.dumps({"rule_files": [str(rules)]})).ready()
+    pin(node, max(os.sched_getaffinity(0)))
+    eventually("the rules are overdue", lambda: metric(node, "pharos_overload_lateness_ratio") > 1)
+
+    shop = {"X-Scope-OrgID": "shop"}
+    for _ in range(20):
+        for sender in range(5):
+            body = compressed(*(series("orders", [now()], sender=str(sender), item=str(item)) for item in range(20)))
+            assert node.ask("POST", "/api/v1/write", body, {**WRITE_HEADERS, **shop})[0] == 204
+        assert node.ask("GET", "/api/v1/query?query=sum(orders)", b"", shop)[0] == 200
+        assert metric(node, "pharos_overload_level") == 0
+        time.sleep(1)

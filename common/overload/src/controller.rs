@@ -2,14 +2,16 @@
 //!
 //! It holds back nothing unless scrapes or rules are late *and* threads wait for a CPU. The first alone is a slow target
 //! or an election, and the second alone is a busy node. The late work may be that of a peer on the same machine.
+//!
+//! Even then, it holds back a kind of request only while that uses enough of the CPU to make a difference.
 
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
-use crate::Permits;
 use crate::deadlines::lateness;
+use crate::{CpuUse, Permits};
 
 /// The time between two steps.
 pub const STEP: Duration = Duration::from_millis(500);
@@ -17,26 +19,21 @@ pub const STEP: Duration = Duration::from_millis(500);
 pub const LATE: f64 = 0.5;
 /// The lateness from which pushes are held back too.
 const NEARLY_OVERDUE: f64 = 0.8;
-/// Work that is this late has had a whole interval without pushes. Below that, it may be catching up.
-const HOPELESS: f64 = NEARLY_OVERDUE + 1.0;
+/// A kind of request is left alone while it uses at most this part of the node's CPU time.
+const SPARED_SHARE: f64 = 0.2;
+/// The time constant over which that part is averaged, so that the panels of one dashboard are no flood.
+const AVERAGED_OVER: Duration = Duration::from_secs(5);
 
-/// The permits of queries at the first levels. They keep the last value while the further levels hold back pushes.
+/// The permits at each level of a [`Ladder`].
 const QUERY_PERMITS: [f64; 6] = [4.0, 1.0, 0.5, 0.25, 0.125, 0.0625];
 const PUSH_PERMITS: [f64; 5] = [32.0, 8.0, 1.0, 0.25, 0.0625];
-const LEVEL_MAX: usize = QUERY_PERMITS.len() + PUSH_PERMITS.len();
 /// From this level on, running queries are canceled, because fewer new ones have not been enough.
 const CANCELING_LEVEL_MIN: usize = 4;
-/// The level rises by one in each step, and falls by one after this many steps that do not need it.
+/// A level rises by one in each step, and falls by one after this many steps that do not need it.
 const CALM_STEPS: u32 = 10;
 
 /// A late call makes up for at most this many steps, which is enough to reach the highest level.
-const STEPS_AT_ONCE_MAX: u32 = LEVEL_MAX as u32;
-
-/// If work has been [`HOPELESS`] in this many steps at the highest level, pushes are not its problem. A rule group
-/// that can never be on time must not cost the senders their samples, nor the peers their queries.
-const FUTILE_STEPS_MAX: u32 = 20;
-/// Both are then spared for this many steps. Futile steps are also forgotten after this many without another.
-const SPARED_STEPS: u32 = 1_200;
+const STEPS_AT_ONCE_MAX: u32 = (QUERY_PERMITS.len() + PUSH_PERMITS.len()) as u32;
 
 /// What has happened since the last step.
 #[derive(Clone, Copy, Debug)]
@@ -44,13 +41,15 @@ pub struct Observation {
     /// See [`Deadlines::take_lateness`](crate::Deadlines::take_lateness).
     pub lateness: f64,
     pub lacks_cpu: bool,
+    /// Zero if it was not measured.
+    pub used: CpuUse,
     /// Whether a peer on the same machine [needs help](Decision::needs_help).
     pub peer_needs_help: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Decision {
-    /// 0 if nothing is held back.
+    /// 0 if nothing is held back. The levels of pushes follow those of queries.
     pub level: usize,
     pub queries: Permits,
     pub pushes: Permits,
@@ -63,10 +62,16 @@ pub struct Decision {
 
 #[derive(Debug, Default)]
 pub struct Controller {
+    queries: Ladder,
+    pushes: Ladder,
+    recent: CpuUse,
+}
+
+/// How far one kind of request is held back.
+#[derive(Debug, Default)]
+struct Ladder {
     level: usize,
     calm_steps: u32,
-    futile_steps: u32,
-    steps_since_futile: u32,
 }
 
 impl Controller {
@@ -75,7 +80,7 @@ impl Controller {
     pub fn advance(&mut self, observed: Observation, elapsed: Duration) -> Decision {
         let own_lateness = lateness(elapsed.saturating_sub(STEP), STEP);
         let steps = (elapsed.div_duration_f64(STEP) as u32).clamp(1, STEPS_AT_ONCE_MAX);
-        self.count_futile_steps(observed, steps);
+        self.recent = self.recent.fade_into((-elapsed.div_duration_f64(AVERAGED_OVER)).exp(), observed.used);
 
         let lateness = if observed.lacks_cpu { observed.lateness.max(own_lateness) } else { 0.0 };
         let helps_peer = observed.lacks_cpu && observed.peer_needs_help;
@@ -83,35 +88,30 @@ impl Controller {
     }
 
     fn step(&mut self, lateness: f64, helps_peer: bool) -> Decision {
-        let is_futile = self.futile_steps >= FUTILE_STEPS_MAX;
-        let needed = if lateness >= NEARLY_OVERDUE && !is_futile {
-            LEVEL_MAX
-        } else if lateness >= LATE || helps_peer {
-            QUERY_PERMITS.len()
-        } else {
-            0
-        };
-        self.approach(needed);
+        let spared = SPARED_SHARE * self.recent.total;
+        let is_late = lateness >= LATE || helps_peer;
+        let holds_queries = self.recent.queries > spared && (is_late || self.pushes.level > 0);
+        let holds_pushes = self.recent.pushes > spared && lateness >= NEARLY_OVERDUE;
 
-        let permits = |levels: &[f64], level: usize| levels.iter().take(level).next_back().copied();
+        // Pushes give up nothing more while queries still can.
+        let are_queries_next = holds_queries && self.queries.level < QUERY_PERMITS.len();
+        let push_level_max = if are_queries_next { self.pushes.level } else { PUSH_PERMITS.len() };
+        self.queries.approach(if holds_queries { QUERY_PERMITS.len() } else { 0 });
+        self.pushes.approach(if holds_pushes { push_level_max } else { 0 });
+
         Decision {
-            level: self.level,
-            queries: permits(&QUERY_PERMITS, self.level),
-            pushes: permits(&PUSH_PERMITS, self.level.saturating_sub(QUERY_PERMITS.len())),
-            cancels_queries: needed > 0 && self.level >= CANCELING_LEVEL_MIN,
-            needs_help: lateness >= LATE && !is_futile,
+            level: if self.pushes.level > 0 { QUERY_PERMITS.len() + self.pushes.level } else { self.queries.level },
+            queries: self.queries.permits(&QUERY_PERMITS),
+            pushes: self.pushes.permits(&PUSH_PERMITS),
+            cancels_queries: holds_queries && is_late && self.queries.level >= CANCELING_LEVEL_MIN,
+            needs_help: lateness >= LATE,
         }
     }
+}
 
-    /// Judges the level that was in force during these steps. One that has yet to be applied cannot have been futile.
-    fn count_futile_steps(&mut self, observed: Observation, steps: u32) {
-        self.steps_since_futile = self.steps_since_futile.saturating_add(steps);
-        if observed.lacks_cpu && observed.lateness >= HOPELESS && self.level == LEVEL_MAX {
-            self.futile_steps += steps;
-            self.steps_since_futile = 0;
-        } else if self.steps_since_futile >= SPARED_STEPS {
-            self.futile_steps = 0;
-        }
+impl Ladder {
+    fn permits(&self, by_level: &[f64]) -> Permits {
+        self.level.checked_sub(1).map(|index| by_level[index])
     }
 
     fn approach(&mut self, needed: usize) {

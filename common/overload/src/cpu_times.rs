@@ -9,10 +9,24 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::RunningTimes;
+
 /// A process lacks CPU if this many of its threads wait on average.
 const WAITING_THREADS_MIN: f64 = 0.75;
 /// Their waits must also be this part of the time that threads ran, because the short waits on many cores add up.
 const WAITING_PART_MIN: f64 = 0.25;
+/// The unit of the times in `/proc/PID/stat`.
+const CLOCK_TICK: Duration = Duration::from_millis(10);
+
+/// The work that a thread does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ThreadRole {
+    /// Scrapes, rules and notifications.
+    Urgent,
+    Queries,
+    /// Anything, including pushes and small queries.
+    Shared,
+}
 
 /// The totals of one thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,11 +35,11 @@ pub struct ThreadTimes {
     pub waiting: Duration,
 }
 
-/// The totals of all threads of the process at one moment.
+/// The totals of all threads of the process at one moment. Each child process runs SQL, and counts as a thread of queries.
 #[derive(Debug)]
 pub struct CpuTimes {
     at: Instant,
-    threads: HashMap<OsString, ThreadTimes>,
+    threads: HashMap<OsString, (ThreadRole, ThreadTimes)>,
 }
 
 /// Returns the boot ID of the kernel, which all processes and containers that compete for its CPUs share.
@@ -43,25 +57,65 @@ impl ThreadTimes {
         let mut times = text.split(' ').map(|nanoseconds| nanoseconds.parse().ok().map(Duration::from_nanos));
         Some(Self { running: times.next()??, waiting: times.next()?? })
     }
+
+    /// Unlike `schedstat`, `stat` includes the threads that have ended. It has no waits.
+    fn read_process(id: &str) -> Option<Self> {
+        let text = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+        // The user and the system time are the 12th and the 13th field after the name.
+        let mut ticks = text.rsplit(')').next()?.split_whitespace().skip(11).map(|field| field.parse::<u64>().ok());
+        let ticks = ticks.next()?? + ticks.next()??;
+        Some(Self { running: CLOCK_TICK.mul_f64(ticks as f64), waiting: Duration::ZERO })
+    }
 }
 
 impl CpuTimes {
-    pub fn of_process() -> Self {
-        let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
-        let threads = threads.filter_map(|thread| Some((thread.file_name(), ThreadTimes::read(&thread.path())?)));
-        Self { at: Instant::now(), threads: threads.collect() }
+    /// `role_of` gets the name of a thread, which the kernel cuts to 15 bytes.
+    pub fn of_process(role_of: fn(&str) -> ThreadRole) -> Self {
+        let mut threads = HashMap::new();
+        for thread in fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
+            let path = thread.path();
+            let Some(times) = ThreadTimes::read(&path) else { continue };
+            let read = |file: &str| fs::read_to_string(path.join(file)).unwrap_or_default();
+            threads.insert(thread.file_name(), (role_of(read("comm").trim_end()), times));
+
+            for child in read("children").split_whitespace() {
+                if let Some(times) = ThreadTimes::read_process(child) {
+                    threads.insert(OsString::from(child), (ThreadRole::Queries, times));
+                }
+            }
+        }
+        Self { at: Instant::now(), threads }
     }
 
     /// Returns whether the process has lacked CPU between an earlier reading and this one.
     pub fn lacks_cpu_since(&self, earlier: &Self) -> bool {
         let mut running = Duration::ZERO;
         let mut waiting = Duration::ZERO;
-        for (thread, times) in &self.threads {
-            let before = earlier.threads.get(thread).copied().unwrap_or_default();
-            running += times.running.saturating_sub(before.running);
-            waiting += times.waiting.saturating_sub(before.waiting);
+        for (_, times) in self.since(earlier) {
+            running += times.running;
+            waiting += times.waiting;
         }
         waiting > (self.at - earlier.at).mul_f64(WAITING_THREADS_MIN).max(running.mul_f64(WAITING_PART_MIN))
+    }
+
+    pub fn running_since(&self, earlier: &Self) -> RunningTimes {
+        let mut running = RunningTimes::default();
+        for (role, times) in self.since(earlier) {
+            match role {
+                ThreadRole::Urgent => running.urgent += times.running,
+                ThreadRole::Queries => running.queries += times.running,
+                ThreadRole::Shared => running.shared += times.running,
+            }
+        }
+        running
+    }
+
+    fn since(&self, earlier: &Self) -> impl Iterator<Item = (ThreadRole, ThreadTimes)> {
+        self.threads.iter().map(move |(thread, (role, times))| {
+            let before = earlier.threads.get(thread).map(|(_, before)| *before).unwrap_or_default();
+            let running = times.running.saturating_sub(before.running);
+            (*role, ThreadTimes { running, waiting: times.waiting.saturating_sub(before.waiting) })
+        })
     }
 }
 
@@ -74,8 +128,22 @@ mod tests {
         let earlier = CpuTimes { at: Instant::now(), threads: HashMap::new() };
         let times =
             ThreadTimes { running: Duration::from_millis(running_ms), waiting: Duration::from_millis(waiting_ms) };
-        let threads = (0..count).map(|thread| (thread.to_string().into(), times)).collect();
+        let threads = (0..count).map(|thread| (thread.to_string().into(), (ThreadRole::Shared, times))).collect();
         CpuTimes { at: earlier.at + Duration::from_secs(1), threads }.lacks_cpu_since(&earlier)
+    }
+
+    #[test]
+    fn only_the_time_since_the_earlier_reading_counts_for_each_role() {
+        let reading = |threads: &[(&str, ThreadRole, u64)]| {
+            let times = |seconds| ThreadTimes { running: Duration::from_secs(seconds), waiting: Duration::ZERO };
+            let threads = threads.iter().map(|&(id, role, seconds)| (OsString::from(id), (role, times(seconds))));
+            CpuTimes { at: Instant::now(), threads: threads.collect() }
+        };
+        let earlier = reading(&[("1", ThreadRole::Urgent, 10), ("2", ThreadRole::Shared, 10)]);
+        let later = reading(&[("1", ThreadRole::Urgent, 13), ("3", ThreadRole::Queries, 2)]);
+
+        let RunningTimes { urgent, queries, shared } = later.running_since(&earlier);
+        assert_eq!([urgent, queries, shared].map(|time| time.as_secs()), [3, 2, 0]);
     }
 
     #[test]

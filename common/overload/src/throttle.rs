@@ -3,6 +3,8 @@
 //! One request at a time can use up a whole CPU quota. A part of a permit is therefore a permit that rests between its
 //! requests, so that it is in use for that part of the time.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
 /// How many requests may run at once on average, or `None` if they are not held back.
@@ -21,11 +23,12 @@ pub struct Throttle {
     debt_seconds: f64,
     updated: Instant,
     shed: u64,
+    busy: Duration,
 }
 
 impl Throttle {
     pub fn new(now: Instant) -> Self {
-        Self { permits: None, running: 0, debt_seconds: 0.0, updated: now, shed: 0 }
+        Self { permits: None, running: 0, debt_seconds: 0.0, updated: now, shed: 0, busy: Duration::ZERO }
     }
 
     /// Applies a decision, and returns the number of requests that were shed since the last one.
@@ -33,6 +36,12 @@ impl Throttle {
         self.advance(now);
         self.permits = permits;
         std::mem::take(&mut self.shed)
+    }
+
+    /// Returns for how long at least one request has been running since the last call.
+    pub fn take_busy(&mut self, now: Instant) -> Duration {
+        self.advance(now);
+        std::mem::take(&mut self.busy)
     }
 
     pub fn holds_back(&self) -> bool {
@@ -63,10 +72,14 @@ impl Throttle {
     }
 
     fn advance(&mut self, now: Instant) {
-        let seconds = now.saturating_duration_since(self.updated).as_secs_f64();
+        let elapsed = now.saturating_duration_since(self.updated);
         self.updated = self.updated.max(now);
+        if self.running > 0 {
+            self.busy += elapsed;
+        }
+
         self.debt_seconds = self.permits.filter(|permits| *permits < 1.0).map_or(0.0, |permits| {
-            let debt_seconds = self.debt_seconds + (self.running as f64 - permits) * seconds;
+            let debt_seconds = self.debt_seconds + (self.running as f64 - permits) * elapsed.as_secs_f64();
             debt_seconds.clamp(0.0, permits * (BURST_SECONDS + REST_SECONDS_MAX))
         });
     }
@@ -74,8 +87,6 @@ impl Throttle {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     /// Returns how many requests of this length start in 1,000 seconds, if one is always waiting.
@@ -103,6 +114,20 @@ mod tests {
         assert_eq!(started(4.0, 100), 40_000);
         assert_eq!(started(1.0, 100), 10_000);
         assert!((620..630).contains(&started(0.0625, 100)));
+    }
+
+    #[test]
+    fn requests_that_overlap_keep_it_busy_only_once() {
+        let began = Instant::now();
+        let at = |second| began + Duration::from_secs(second);
+        let mut throttle = Throttle::new(began);
+        throttle.start(at(1));
+        throttle.start(at(2));
+        throttle.finish(at(3));
+        assert_eq!(throttle.take_busy(at(4)).as_secs(), 3);
+
+        throttle.finish(at(5));
+        assert_eq!(throttle.take_busy(at(9)).as_secs(), 1);
     }
 
     #[test]

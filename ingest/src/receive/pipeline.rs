@@ -15,7 +15,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sink, WriteRequest};
 use pharos_model::{Clock, TimestampMs};
-use pharos_overload::Permits;
+use pharos_overload::{Permits, WorkTimer};
 use tokio::sync::Semaphore;
 
 pub(crate) use self::permit::RequestPermit;
@@ -98,6 +98,7 @@ pub struct Receiver {
     clock: Arc<dyn Clock>,
     metrics: Metrics,
     gate: Arc<Gate>,
+    computing: WorkTimer,
     delays: PushDelays,
     decoders: Arc<Semaphore>,
     ahead_ms: TimestampMs,
@@ -128,6 +129,7 @@ impl Receiver {
             metadata,
             clock,
             gate: Gate::new(config.requests_in_flight_max, config.requests_waiting_max, metrics.waiting.clone()),
+            computing: WorkTimer::default(),
             delays: PushDelays::default(),
             metrics,
             decoders: Arc::new(Semaphore::new(DECODERS_PER_CORE * cores)),
@@ -156,6 +158,11 @@ impl Receiver {
     /// Holds back requests, and returns how many found no place since the last call. It must be called regularly.
     pub fn throttle(&self, permits: Permits) -> u64 {
         self.gate.throttle(permits)
+    }
+
+    /// Returns the time spent on decoding and routing requests since the last call.
+    pub fn take_computing_time(&self) -> Duration {
+        self.computing.take()
     }
 
     /// Returns the maximum accepted body size on the wire, in bytes.
@@ -244,9 +251,10 @@ impl Receiver {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, WriteError> {
         let decoder = self.decoders.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let computing = self.computing.clone();
         defer(move || {
             let _decoder = decoder;
-            work()
+            computing.time(work)
         })
         .await
     }

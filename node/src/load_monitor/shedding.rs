@@ -1,15 +1,16 @@
-//! Feeds the [`Controller`] with the lateness of scrapes and rules, applies its decisions to the gates of requests, and
-//! reports what they shed.
+//! Feeds the [`Controller`] with the lateness of scrapes and rules and with the use of the CPU, applies its decisions to
+//! the gates of requests, and reports what they shed.
 
 use std::time::Duration;
 
 use pharos_model::metrics;
-use pharos_overload::{Controller, CpuTimes, Decision, LATE, Observation, STEP, machine_id};
+use pharos_overload::{Activity, Controller, CpuTimes, CpuUse, Decision, LATE, Observation, STEP, machine_id};
 use prometheus::{Gauge, IntCounterVec, IntGauge, Registry};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::App;
+use crate::query_threads::thread_role;
 
 /// The CPU times are read only from this lateness on, after such a slow step, or for a peer, so that a healthy cluster does
 /// not pay for that.
@@ -95,11 +96,21 @@ impl Shedding {
         let peer_needs_help = self.machine.as_ref().is_some_and(|machine| app.node.cluster.peer_needs_cpu_on(machine));
         let is_suspect = lateness >= MEASURED_LATENESS_MIN || elapsed >= SLOW_STEP || peer_needs_help;
         let measures = is_suspect && app.node.host.has_own_process();
+        let activity = Activity {
+            elapsed,
+            queries_running: app.engine.take_busy() + app.lookups.take_busy() + app.node.worker.take_busy(),
+            pushes_computing: app.receiver.take_computing_time(),
+        };
+
         let earlier = self.cpu_times.take();
-        self.cpu_times = measures.then(CpuTimes::of_process);
-        let readings = self.cpu_times.as_ref().zip(earlier);
-        let lacks_cpu = readings.is_some_and(|(now, earlier)| now.lacks_cpu_since(&earlier));
-        Observation { lateness, lacks_cpu, peer_needs_help }
+        self.cpu_times = measures.then(|| CpuTimes::of_process(thread_role));
+        let (lacks_cpu, used) = match (&self.cpu_times, &earlier) {
+            (Some(now), Some(earlier)) => {
+                (now.lacks_cpu_since(earlier), CpuUse::estimate(now.running_since(earlier), activity))
+            }
+            _ => (false, CpuUse::default()),
+        };
+        Observation { lateness, lacks_cpu, used, peer_needs_help }
     }
 
     fn record(&mut self, observed: Observation, decision: Decision, shed: [u64; 4]) {

@@ -66,6 +66,10 @@ impl LookupGate {
         self.turns.throttle(permits)
     }
 
+    pub(crate) fn take_busy(&self) -> Duration {
+        self.turns.take_busy()
+    }
+
     async fn run_in_turn<
         T,
         E: Future<Output = Result<Permit, QueryError>>,

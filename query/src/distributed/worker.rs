@@ -3,6 +3,7 @@
 mod bundles;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder, TaskContext};
 use datafusion_proto::bytes::physical_plan_from_bytes_with_extension_codec;
@@ -67,6 +68,11 @@ impl Worker {
     /// Holds back what [`Self::serve_unless_overloaded`] serves. Returns the number of refusals since the last call.
     pub fn throttle(&self, permits: Permits) -> u64 {
         self.throttle.adjust(permits)
+    }
+
+    /// Returns for how long the fragments that can be held back have been running since the last call.
+    pub fn take_busy(&self) -> Duration {
+        self.throttle.take_busy()
     }
 
     /// Starts a fragment. Dropping the stream cancels it.

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_overload::{Permits, Throttle};
@@ -39,6 +40,10 @@ impl WorkerThrottle {
         self.0.lock().throttle.adjust(permits, Instant::now())
     }
 
+    pub(super) fn take_busy(&self) -> Duration {
+        self.0.lock().throttle.take_busy(Instant::now())
+    }
+
     pub(super) fn admit(&self, read: ReadId) -> Option<RunningFragment> {
         let now = Instant::now();
         let mut state = self.0.lock();
@@ -65,8 +70,6 @@ impl Drop for RunningFragment {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::time::advance;
 
     use super::*;

@@ -60,6 +60,11 @@ impl Engine {
         refused + if decision.cancels_queries { self.active.shed_surplus() } else { 0 }
     }
 
+    /// Returns for how long queries other than those of rules have been running since the last call.
+    pub fn take_busy(&self) -> Duration {
+        self.gate.take_busy()
+    }
+
     /// Waits for a concurrency slot.
     pub(super) async fn turn<'a>(
         &'a self,

@@ -122,6 +122,11 @@ impl Gate {
         shed
     }
 
+    /// Returns for how long requests other than rules have been running since the last call.
+    pub(super) fn take_busy(&self) -> Duration {
+        self.state.lock().throttle.take_busy(Instant::now())
+    }
+
     /// Waits for a permit. Dropping the permit releases it, and dropping the future leaves the queue.
     pub(super) async fn enter(&self, tenant: &TenantId, class: Class) -> Result<Permit, QueryError> {
         let permit = |ticket| Permit { state: Arc::clone(&self.state), tenant: tenant.clone(), class, ticket };

@@ -1,6 +1,7 @@
 //! Runs the controller on a model of a node whose runnable threads share its CPU equally.
 
 use super::*;
+use crate::{Activity, RunningTimes};
 
 const INTERVAL_STEPS: u32 = 60;
 const INTERVALS: u32 = 120;
@@ -25,10 +26,20 @@ struct Outcome {
     queries_held: f64,
     pushes_held: f64,
     peer_queries_held: f64,
+    /// The average number of threads that pushes kept runnable.
+    push_threads: f64,
 }
 
+/// Queries and pushes both use much of the CPU.
 fn starved(lateness: f64) -> Observation {
-    Observation { lateness, lacks_cpu: true, peer_needs_help: false }
+    let used = CpuUse { total: 1.0, queries: 0.4, pushes: 0.4 };
+    Observation { lateness, lacks_cpu: true, used, peer_needs_help: false }
+}
+
+/// The peer does nothing but queries, which run for this part of the time.
+fn peer_use(active: f64) -> CpuUse {
+    let activity = Activity { elapsed: STEP, queries_running: STEP.mul_f64(active), ..Activity::default() };
+    CpuUse::estimate(RunningTimes { queries: STEP, ..RunningTimes::default() }, activity)
 }
 
 impl Model {
@@ -53,14 +64,26 @@ impl Model {
             }
 
             let active = |permits: Permits| permits.unwrap_or(1.0).min(1.0);
-            let requests = self.query_threads * active(decision.queries) + self.push_threads * active(decision.pushes);
+            let queries = self.query_threads * active(decision.queries);
+            let pushes = self.push_threads * active(decision.pushes);
+            let peer_queries = self.peer_query_threads * active(peer_permits);
             let lateness = if work_left > 0.0 { f64::from(step + 1 - due) / f64::from(INTERVAL_STEPS) } else { 0.0 };
-            work_left -= 1.0 / (1.0 + requests + self.other_threads + self.peer_query_threads * active(peer_permits));
+            let per_thread = 1.0 / (1.0 + queries + pushes + self.other_threads + peer_queries);
+            work_left -= per_thread;
 
-            // Under a quota, even a single thread waits.
-            peer_permits =
-                peer.advance(Observation { peer_needs_help: decision.needs_help, ..starved(0.0) }, STEP).queries;
-            decision = decide(starved(lateness));
+            // Under a quota, even a single thread waits. Like a real node, the model measures only while work is slow.
+            let measured = if lateness >= LATE / 2.0 { per_thread } else { 0.0 };
+            let used = CpuUse {
+                total: measured * (1.0 + queries + pushes),
+                queries: measured * queries,
+                pushes: measured * pushes,
+            };
+            let peer_used = peer_use(active(peer_permits).min(peer_queries));
+            let of_peer = Observation { used: peer_used, peer_needs_help: decision.needs_help, ..starved(0.0) };
+            peer_permits = peer.advance(of_peer, STEP).queries;
+            decision = decide(Observation { used, ..starved(lateness) });
+
+            outcome.push_threads += pushes / f64::from(steps);
             outcome.peer_queries_held += peer_permits.map_or(0.0, |_| 1.0 / f64::from(steps));
             outcome.queries_held += decision.queries.map_or(0.0, |_| 1.0 / f64::from(steps));
             outcome.pushes_held += decision.pushes.map_or(0.0, |_| 1.0 / f64::from(steps));
@@ -141,10 +164,45 @@ fn pushes_stay_held_back_for_a_group_that_is_late_but_catches_up() {
 }
 
 #[test]
-fn a_group_that_can_never_be_on_time_does_not_keep_pushes_or_peers_held_back() {
-    for rules in [1.2, 2.0, 10.0] {
-        let outcome = Model { rules, push_threads: 0.2, ..Model::default() }.controlled();
-        assert!(outcome.pushes_held < 0.25 && outcome.peer_queries_held < 0.35, "{rules}: {outcome:?}");
+fn a_group_that_exhausts_the_cpu_by_itself_costs_light_requests_nothing() {
+    // The first group takes 54 of 60 seconds, and the others can never be on time.
+    for rules in [0.9, 1.0, 1.2, 2.0, 10.0] {
+        for threads in [0.0, 0.01, 0.11, 0.2] {
+            let model = Model { rules, query_threads: threads, push_threads: threads, ..Model::default() };
+            let Outcome { queries_held, pushes_held, peer_queries_held, .. } = model.controlled();
+            assert_eq!([queries_held, pushes_held, peer_queries_held], [0.0; 3], "{model:?}");
+        }
+    }
+}
+
+#[test]
+fn only_the_kind_of_request_that_uses_the_cpu_is_held_back() {
+    for rules in [0.5, 0.9, 10.0] {
+        let light = Model { rules, query_threads: 0.11, push_threads: 0.11, ..Model::default() };
+        let outcome = Model { query_threads: 4.0, ..light }.controlled();
+        assert!(outcome.queries_held > 0.0 && outcome.pushes_held == 0.0, "{rules}: {outcome:?}");
+
+        let outcome = Model { push_threads: 4.0, ..light }.controlled();
+        assert!(outcome.queries_held == 0.0 && outcome.pushes_held > 0.0, "{rules}: {outcome:?}");
+    }
+}
+
+#[test]
+fn a_flood_of_pushes_keeps_its_share_beside_a_group_that_is_never_on_time() {
+    for push_threads in [0.5, 2.0, 4.0] {
+        let outcome = Model { rules: 10.0, push_threads, ..Model::default() }.controlled();
+        let share = outcome.push_threads / (1.0 + outcome.push_threads);
+        assert!((0.15..0.35).contains(&share), "{push_threads}: {outcome:?}");
+    }
+}
+
+#[test]
+fn a_short_burst_beside_a_late_group_holds_back_nothing() {
+    let mut controller = Controller::default();
+    for step in 0..200 {
+        let share = if step % 20 == 19 { 0.5 } else { 0.1 };
+        let used = CpuUse { total: 1.0, queries: share, pushes: share };
+        assert_eq!(controller.advance(Observation { used, ..starved(3.0) }, STEP).level, 0, "step {step}");
     }
 }
 
@@ -173,7 +231,7 @@ fn a_caller_that_a_flood_delays_makes_up_for_its_steps() {
 }
 
 #[test]
-fn floods_that_holding_back_ends_each_time_do_not_make_it_futile() {
+fn each_of_many_floods_is_held_back() {
     let mut controller = Controller::default();
     for flood in 0..50 {
         assert_eq!(controller.advance(starved(2.0), Duration::from_secs(6)).pushes, Some(0.0625), "flood {flood}");

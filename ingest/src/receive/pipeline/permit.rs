@@ -1,5 +1,6 @@
 //! Admits requests, and notes those that had to wait or were refused.
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -106,7 +107,9 @@ impl RequestPermit {
     /// Stores a request part by part, and returns it together with the totals for its samples. An error applies to the
     /// whole request and is counted in the metrics.
     pub(crate) async fn write<D: Decode + Send + 'static>(&self, request: D) -> Result<(D, Total), WriteError> {
-        let written = self.receiver.write(self, request).await;
+        let mut writing = pin!(self.receiver.write(self, request));
+        let computing = &self.receiver.computing;
+        let written = poll_fn(|context| computing.time(|| writing.as_mut().poll(context))).await;
         written.inspect_err(|error| self.record_failure(error))
     }
 

@@ -1,5 +1,7 @@
 //! The gate for requests other than queries. Only requests for the status can exceed its limit.
 
+use std::time::Duration;
+
 use pharos_model::TenantId;
 use pharos_overload::Permits;
 use prometheus::IntGauge;
@@ -45,6 +47,11 @@ impl RequestGate {
     /// Holds back requests, and returns how many were shed since the last call. It must be called regularly.
     pub fn throttle(&self, permits: Permits) -> u64 {
         self.gate.throttle(permits)
+    }
+
+    /// Returns for how long requests that can be held back have been running since the last call.
+    pub fn take_busy(&self) -> Duration {
+        self.gate.take_busy()
     }
 }
 

@@ -32,6 +32,7 @@ pub use decode::{Decode, DecodeOptions};
 pub use decoder::{Decoded, Decoder, Scratch};
 pub use delays::{DelaysByTenant, PushDelay};
 pub use histogram::RequestHistogram;
+pub(crate) use in_flight::RefusalCost;
 pub use labels::SeriesError;
 pub use limits::RequestLimits;
 pub use memory::RequestMemory;

@@ -13,8 +13,8 @@ use super::{delta_id, json};
 use crate::compression::{BodyCollector, BodyLimits, Encoding};
 use crate::receive::rejections::Rejections;
 use crate::receive::{
-    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RefusalObserver, RefusedSamples, RequestMemory,
-    RequestPermit, SubmittedSamples, TenantRules, WriteError, WriteSummary,
+    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RefusalCost, RefusalObserver, RefusedSamples,
+    RequestMemory, RequestPermit, SubmittedSamples, TenantRules, WriteError, WriteSummary,
 };
 
 /// The size of the parts in which a request is stored, in bytes of remote write encoding.
@@ -119,7 +119,7 @@ impl Admission {
         settings: Arc<Settings>,
     ) -> Result<Self, ExportError> {
         let (format, encoding) = headers.check()?;
-        Ok(Self { permit: receiver.permit(tenant).await?, format, encoding, settings })
+        Ok(Self { permit: receiver.permit(tenant, RefusalCost::Loss).await?, format, encoding, settings })
     }
 
     /// Waits for the body. Fails if that is slow, and too many requests are in flight by then.

@@ -10,6 +10,7 @@ use std::collections::HashMap;
 
 use pharos_model::TenantId;
 
+pub(crate) use self::gate::RefusalCost;
 pub(super) use self::gate::{Gate, Place};
 
 /// The reserve is the limit divided by this number.

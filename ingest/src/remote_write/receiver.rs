@@ -7,7 +7,8 @@ use pharos_model::TenantId;
 
 use super::{RequestBody, RequestHeaders, Version};
 use crate::receive::{
-    Receiver, RefusalObserver, RequestMemory, RequestPermit, SubmittedSamples, TenantRules, WriteError, WriteSummary,
+    Receiver, RefusalCost, RefusalObserver, RequestMemory, RequestPermit, SubmittedSamples, TenantRules, WriteError,
+    WriteSummary,
 };
 
 /// A write request that has been admitted.
@@ -26,7 +27,7 @@ impl Admission {
         headers: RequestHeaders<'_>,
     ) -> Result<Self, WriteError> {
         let version = headers.check().inspect_err(|error| receiver.count_refused(error))?;
-        Ok(Self { permit: receiver.permit(tenant).await?, version })
+        Ok(Self { permit: receiver.permit(tenant, RefusalCost::Delay).await?, version })
     }
 
     /// Waits for the body. Fails if that is slow, and too many requests are in flight by then.

@@ -15,8 +15,17 @@ use tokio::time::Instant;
 use super::InFlight;
 use crate::receive::WriteError;
 
-/// Maximum time that a request waits. With the time that the store may take, it is within the 30 s of most senders.
+/// Maximum time that a request waits. With the time that the store may take, it is within the 30 s of Prometheus.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// What a refusal costs the sender of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RefusalCost {
+    /// It has no queue, and discards its samples after a few seconds.
+    Loss,
+    /// It keeps its samples, and retries.
+    Delay,
+}
 
 #[derive(Debug)]
 pub(in crate::receive) struct Gate {
@@ -30,7 +39,15 @@ struct State {
     in_flight: InFlight,
     throttle: Throttle,
     /// The oldest first. A request that has given up stays until it is first.
-    queue: VecDeque<(TenantId, oneshot::Sender<Place>)>,
+    queue: VecDeque<Waiter>,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    tenant: TenantId,
+    cost: RefusalCost,
+    /// Dropping it refuses the request.
+    grant: oneshot::Sender<Place>,
 }
 
 /// The place of a request among those in flight. Dropping it passes it on.
@@ -48,7 +65,11 @@ impl Gate {
     }
 
     /// Fails if too many requests are waiting, or if no place becomes free in time.
-    pub(in crate::receive) async fn enter(self: &Arc<Self>, tenant: &TenantId) -> Result<Place, WriteError> {
+    pub(in crate::receive) async fn enter(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+        cost: RefusalCost,
+    ) -> Result<Place, WriteError> {
         let turn = {
             let mut state = self.state.lock();
             // A permit that has rested belongs to those who have waited for it.
@@ -57,11 +78,11 @@ impl Gate {
                 return Ok(self.place(tenant.clone()));
             }
             state.drop_abandoned();
-            if state.queue.len() >= self.waiting_max {
+            if state.queue.len() >= self.waiting_max && !state.displace(tenant, cost) {
                 return Err(state.refuse());
             }
             let (grant, turn) = oneshot::channel();
-            state.queue.push_back((tenant.clone(), grant));
+            state.queue.push_back(Waiter { tenant: tenant.clone(), cost, grant });
             self.waiting.set(state.queue.len() as i64);
             turn
         };
@@ -83,7 +104,7 @@ impl Gate {
         self.waiting.set(state.queue.len() as i64);
         drop(state);
 
-        for (tenant, grant) in admitted {
+        for Waiter { tenant, grant, .. } in admitted {
             // If the request has just given up, the place is dropped and so goes to the next one.
             let _ = grant.send(self.place(tenant));
         }
@@ -109,29 +130,49 @@ impl State {
         is_admitted
     }
 
-    fn admit_next(&mut self) -> Option<(TenantId, oneshot::Sender<Place>)> {
+    /// Refuses the tenant's oldest request for which that costs less, and returns whether there was one.
+    fn displace(&mut self, tenant: &TenantId, cost: RefusalCost) -> bool {
+        if cost == RefusalCost::Delay {
+            return false;
+        }
+        let position =
+            self.queue.iter().position(|waiter| waiter.cost == RefusalCost::Delay && waiter.tenant == *tenant);
+        position.and_then(|position| self.queue.remove(position)).is_some()
+    }
+
+    fn admit_next(&mut self) -> Option<Waiter> {
         self.drop_abandoned();
         let position = if self.throttle.holds_back() { self.next_under_overload()? } else { 0 };
-        let tenant = self.queue.get(position)?.0.clone();
+        let tenant = self.queue.get(position)?.tenant.clone();
         if self.admit(&tenant) { self.queue.remove(position) } else { None }
     }
 
     /// Returns the position of the newest request of the tenant with the fewest, so that a flood sheds only itself.
+    /// Requests that would be lost go before the others of their tenant, which do not count against them.
     fn next_under_overload(&mut self) -> Option<usize> {
         if !self.throttle.has_room(Instant::now()) {
             return None;
         }
-        self.queue.retain(|(_, grant)| !grant.is_closed());
+        self.queue.retain(|waiter| !waiter.grant.is_closed());
 
-        let mut counts = HashMap::<&TenantId, usize>::new();
-        for (tenant, _) in &self.queue {
-            *counts.entry(tenant).or_default() += 1;
+        let mut all = HashMap::<&TenantId, usize>::new();
+        let mut at_risk = HashMap::<&TenantId, usize>::new();
+        for Waiter { tenant, cost, .. } in &self.queue {
+            *all.entry(tenant).or_default() += 1;
+            if *cost == RefusalCost::Loss {
+                *at_risk.entry(tenant).or_default() += 1;
+            }
         }
-        (0..self.queue.len()).rev().min_by_key(|position| counts[&self.queue[*position].0])
+
+        (0..self.queue.len()).rev().min_by_key(|position| {
+            let Waiter { tenant, cost, .. } = &self.queue[*position];
+            let counts = if *cost == RefusalCost::Loss { &at_risk } else { &all };
+            (counts[tenant], *cost)
+        })
     }
 
     fn drop_abandoned(&mut self) {
-        while self.queue.pop_front_if(|(_, grant)| grant.is_closed()).is_some() {}
+        while self.queue.pop_front_if(|waiter| waiter.grant.is_closed()).is_some() {}
     }
 }
 
@@ -151,18 +192,19 @@ mod tests {
 
     use futures::poll;
 
+    use super::RefusalCost::{Delay, Loss};
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn requests_get_a_place_in_their_order_within_the_bounds_on_waiting() {
         let gate = Gate::new(1, 3, IntGauge::new("waiting", "help").unwrap());
         let tenant = TenantId::anonymous();
-        let running = gate.enter(&tenant).await;
-        let mut canceled = Box::pin(gate.enter(&tenant));
-        let mut first = pin!(gate.enter(&tenant));
-        let mut second = pin!(gate.enter(&tenant));
+        let running = gate.enter(&tenant, Delay).await;
+        let mut canceled = Box::pin(gate.enter(&tenant, Delay));
+        let mut first = pin!(gate.enter(&tenant, Delay));
+        let mut second = pin!(gate.enter(&tenant, Delay));
         assert!(poll!(&mut canceled).is_pending() && poll!(&mut first).is_pending() && poll!(&mut second).is_pending());
-        assert!(gate.enter(&tenant).await.is_err(), "the queue is full");
+        assert!(gate.enter(&tenant, Delay).await.is_err(), "the queue is full");
 
         drop(canceled);
         drop(running);
@@ -179,8 +221,8 @@ mod tests {
         let gate = Gate::new(256, 10, IntGauge::new("waiting", "help").unwrap());
         let [busy, quiet] = ["busy", "quiet"].map(|name| TenantId::new(name).unwrap());
         gate.throttle(Some(1.0));
-        let running = gate.enter(&busy).await.unwrap();
-        let mut waiting = [&busy, &quiet, &busy].map(|tenant| Box::pin(gate.enter(tenant)));
+        let running = gate.enter(&busy, Delay).await.unwrap();
+        let mut waiting = [&busy, &quiet, &busy].map(|tenant| Box::pin(gate.enter(tenant, Delay)));
         for request in &mut waiting {
             assert!(poll!(request).is_pending());
         }
@@ -192,6 +234,41 @@ mod tests {
         assert!(matches!(oldest.await, Err(WriteError::Shed)));
 
         assert_eq!(gate.throttle(None), 1);
-        assert!(gate.enter(&busy).await.is_ok());
+        assert!(gate.enter(&busy, Delay).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn senders_without_a_queue_are_shed_last() {
+        let gate = Gate::new(256, 3, IntGauge::new("waiting", "help").unwrap());
+        let tenant = TenantId::anonymous();
+        gate.throttle(Some(1.0));
+        let running = gate.enter(&tenant, Delay).await.unwrap();
+        let mut waiting = [Loss, Delay, Delay, Loss].map(|cost| Box::pin(gate.enter(&tenant, cost)));
+        for request in &mut waiting {
+            assert!(poll!(request).is_pending());
+        }
+
+        let [oldest, displaced, passed_over, newest] = waiting;
+        assert!(matches!(displaced.await, Err(WriteError::Shed)), "the queue was full");
+        drop(running);
+        drop(newest.await.unwrap());
+        let _running = oldest.await.unwrap();
+        assert!(matches!(passed_over.await, Err(WriteError::Shed)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_flood_from_senders_without_a_queue_does_not_shed_a_quiet_tenant() {
+        let gate = Gate::new(256, 10, IntGauge::new("waiting", "help").unwrap());
+        let [busy, quiet] = ["busy", "quiet"].map(|name| TenantId::new(name).unwrap());
+        gate.throttle(Some(1.0));
+        let running = gate.enter(&busy, Loss).await.unwrap();
+        let requests = [(&quiet, Delay), (&busy, Loss), (&busy, Loss)];
+        let mut waiting = requests.map(|(tenant, cost)| Box::pin(gate.enter(tenant, cost)));
+        for request in &mut waiting {
+            assert!(poll!(request).is_pending());
+        }
+
+        drop(running);
+        assert!(waiting[0].as_mut().await.is_ok());
     }
 }

@@ -14,7 +14,7 @@ use crate::receive::delays::{DelaysByTenant, PushDelay, WAIT_NOTED_FROM};
 use crate::receive::in_flight::Place;
 use crate::receive::response::Total;
 use crate::receive::{
-    Decode, RefusalObserver, RefusedSamples, RequestMemory, SubmittedSamples, TenantRules, WriteError,
+    Decode, RefusalCost, RefusalObserver, RefusedSamples, RequestMemory, SubmittedSamples, TenantRules, WriteError,
 };
 
 /// An upload that takes longer gives up its place among the requests in flight until its body has arrived.
@@ -22,8 +22,12 @@ const UPLOAD_IN_PLACE_MAX: Duration = Duration::from_secs(1);
 
 impl Receiver {
     /// Admits a request. If too many are in flight, it waits a few seconds for others to finish.
-    pub(crate) async fn permit(self: &Arc<Self>, tenant: &TenantId) -> Result<RequestPermit, WriteError> {
-        let place = self.place(tenant).await?;
+    pub(crate) async fn permit(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+        cost: RefusalCost,
+    ) -> Result<RequestPermit, WriteError> {
+        let place = self.place(tenant, cost).await?;
         self.metrics.in_flight.inc();
         Ok(RequestPermit {
             receiver: self.clone(),
@@ -32,14 +36,15 @@ impl Receiver {
             rules: TenantRules::default(),
             refusals: RefusalObserver::default(),
             tenant: tenant.clone(),
+            cost,
             admitted: Instant::now(),
             place: Some(place),
         })
     }
 
-    async fn place(&self, tenant: &TenantId) -> Result<Place, WriteError> {
+    async fn place(&self, tenant: &TenantId, cost: RefusalCost) -> Result<Place, WriteError> {
         let arrived = Instant::now();
-        let place = self.gate.enter(tenant).await;
+        let place = self.gate.enter(tenant, cost).await;
 
         let waited = arrived.elapsed();
         if place.is_err() {
@@ -75,6 +80,7 @@ pub(crate) struct RequestPermit {
     pub(crate) rules: TenantRules,
     pub(crate) refusals: RefusalObserver,
     pub(crate) tenant: TenantId,
+    cost: RefusalCost,
     admitted: Instant,
     /// `None` during a slow upload.
     place: Option<Place>,
@@ -94,7 +100,7 @@ impl RequestPermit {
 
         drop(self.place.take());
         let body = body.await;
-        self.place = Some(self.receiver.place(&self.tenant).await?);
+        self.place = Some(self.receiver.place(&self.tenant, self.cost).await?);
         Ok(body)
     }
 

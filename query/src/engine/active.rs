@@ -139,19 +139,21 @@ impl ActiveQueries {
         entry.inspect(|entry| entry.end.notify_one()).is_some()
     }
 
-    /// Cancels the running queries other than rules, except for the oldest. Returns their number.
+    /// Cancels the running queries other than rules, except for the oldest of each class. Returns their number.
     pub(super) fn shed_surplus(&self) -> u64 {
         let entries = self.0.lock();
-        let running = entries.by_number.values().filter(|entry| {
-            let is_running = entry.runs.load(Ordering::Relaxed) && !entry.is_shed.load(Ordering::Relaxed);
-            is_running && Class::of(entry.origin.as_deref()) != Class::Rule
-        });
-
         let mut shed = 0;
-        for entry in running.skip(1) {
-            entry.is_shed.store(true, Ordering::Relaxed);
-            entry.end.notify_one();
-            shed += 1;
+        for class in [Class::Alert, Class::Request] {
+            let running = entries.by_number.values().filter(|entry| {
+                let is_running = entry.runs.load(Ordering::Relaxed) && !entry.is_shed.load(Ordering::Relaxed);
+                is_running && Class::of(entry.origin.as_deref()) == class
+            });
+
+            for entry in running.skip(1) {
+                entry.is_shed.store(true, Ordering::Relaxed);
+                entry.end.notify_one();
+                shed += 1;
+            }
         }
         shed
     }
@@ -248,6 +250,27 @@ mod tests {
     use pharos_model::clock::ManualClock;
 
     use super::*;
+    use crate::engine::Caller;
+
+    #[test]
+    fn an_alert_is_not_canceled_for_an_older_dashboard() {
+        let all = ActiveQueries::default();
+        let clock: Arc<dyn Clock> = Arc::new(ManualClock::default());
+        let running = [false, true, false, true].map(|from_alert| {
+            let origin = QueryOrigin::HttpRequest {
+                client_ip: String::new(),
+                method: String::new(),
+                path: String::new(),
+                caller: Caller { from_alert, ..Caller::default() },
+            };
+            let listed = all.add("a".to_owned(), "up", Times::instant(0), &clock, Some(Arc::new(origin)));
+            listed.set_runs(true);
+            listed
+        });
+
+        assert_eq!(all.shed_surplus(), 2);
+        assert_eq!(running.map(|listed| listed.entry.is_shed.load(Ordering::Relaxed)), [false, false, true, true]);
+    }
 
     #[test]
     fn the_last_slow_queries_are_remembered_with_their_outcome() {

@@ -76,6 +76,8 @@ impl Engine {
         let is_demoted = registered.is_demoted.load(Ordering::Relaxed);
         let is_busy = |now| is_demoted || loads.is_some_and(|loads| loads.is_busy(tenant, now));
         let class = match (is_demoted, is_busy(arrived)) {
+            // The dashboards of its tenant cost an alert its threads, but not its place in the queue.
+            _ if registered.class == Class::Alert => Class::Alert,
             (true, _) => Class::Demoted,
             (false, true) => Class::Background,
             (false, false) => registered.class,

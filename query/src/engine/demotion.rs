@@ -21,7 +21,7 @@ const CHECKS_MAX: usize = 10;
 impl Engine {
     /// Returns the loads of the tenants, unless the query is exempt from demotion.
     pub(super) fn loads_for(&self, query: &RegisteredQuery) -> Option<&TenantLoads> {
-        (query.class == Class::Request && self.options.demotes_busy_tenants).then_some(&self.loads)
+        (query.class != Class::Rule && self.options.demotes_busy_tenants).then_some(&self.loads)
     }
 
     /// Returns when the query should start again in the background. It stays there, so this happens at most once.

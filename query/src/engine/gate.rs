@@ -6,9 +6,10 @@
 //!
 //! The gate is overloaded while its [`Throttle`] holds requests back, and for a while after it has shed one. A request
 //! then waits for at most [`WAIT_MAX`]. If not all can be served in time, the newest goes first, because its client is
-//! the most likely to be still there. None of this applies to rules.
+//! the most likely to be still there. None of this applies to rules. Alerts have a throttle of their own, so that they
+//! never wait for a dashboard or for the rest that follows it.
 //!
-//! Invariant: at most the limit plus two such quarters run at once.
+//! Invariant: at most the limit plus three such quarters run at once.
 
 mod queue;
 mod requests;
@@ -31,6 +32,8 @@ use crate::error::{QueryError, Shed};
 
 /// The limit divided by this number is guaranteed to each class.
 const GUARANTEE_DIVISOR: usize = 4;
+/// Alerts get this multiple of the permits of other requests. They are held back too, because anybody can claim to be one.
+const ALERT_PERMITS_FACTOR: f64 = 4.0;
 /// A queue that empties within this time was only a burst, whatever its length.
 const BURST_MAX: Duration = Duration::from_secs(5);
 /// The longest wait of a request at an overloaded gate.
@@ -43,6 +46,8 @@ const OVERLOAD_LASTS: Duration = Duration::from_secs(15);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Class {
     Rule,
+    /// A request of an alert rule outside Pharos.
+    Alert,
     Request,
     /// A request of a tenant that keeps the node busy.
     Background,
@@ -52,7 +57,11 @@ pub(super) enum Class {
 
 impl Class {
     pub(super) fn of(origin: Option<&QueryOrigin>) -> Self {
-        if matches!(origin, Some(QueryOrigin::RuleGroup { .. })) { Self::Rule } else { Self::Request }
+        match origin {
+            Some(QueryOrigin::RuleGroup { .. }) => Self::Rule,
+            Some(QueryOrigin::HttpRequest { caller, .. }) if caller.from_alert => Self::Alert,
+            _ => Self::Request,
+        }
     }
 }
 
@@ -70,12 +79,14 @@ pub(super) struct Gate {
 struct State {
     permits: usize,
     rules: FairQueue,
+    alerts: FairQueue,
     requests: FairQueue,
     background: FairQueue,
     /// The last time at which a request found no other waiting.
     backlog_since: Instant,
-    /// Counts the running requests of all classes but rules.
+    /// Counts the running requests of all classes but rules and alerts, and all that were shed.
     throttle: Throttle,
+    alert_throttle: Throttle,
     last_shed: Option<Instant>,
     /// About how many waiting requests have started within [`BURST_MAX`], and when that was last updated.
     recent_starts: (f64, Instant),
@@ -97,10 +108,12 @@ impl Gate {
         let state = State {
             permits: permits.max(1),
             rules: queue("rule"),
+            alerts: queue("alert"),
             requests: queue("request"),
             background: queue("background"),
             backlog_since: now,
             throttle: Throttle::new(now),
+            alert_throttle: Throttle::new(now),
             last_shed: None,
             recent_starts: (0.0, now),
         };
@@ -118,13 +131,16 @@ impl Gate {
         let now = Instant::now();
         let mut state = self.state.lock();
         let shed = state.throttle.adjust(permits, now);
+        state.alert_throttle.adjust(permits.map(|permits| ALERT_PERMITS_FACTOR * permits), now);
         state.start_waiting(now);
         shed
     }
 
     /// Returns for how long requests other than rules have been running since the last call.
     pub(super) fn take_busy(&self) -> Duration {
-        self.state.lock().throttle.take_busy(Instant::now())
+        let now = Instant::now();
+        let mut state = self.state.lock();
+        state.throttle.take_busy(now) + state.alert_throttle.take_busy(now)
     }
 
     /// Waits for a permit. Dropping the permit releases it, and dropping the future leaves the queue.
@@ -136,8 +152,8 @@ impl Gate {
             state.start_waiting(now);
             if (state.is_below_limit() || state.is_below_guarantee(class)) && state.may_start(class, now) {
                 state.queue(class).start(tenant);
-                if class != Class::Rule {
-                    state.throttle.start(now);
+                if let Some(throttle) = state.throttle_of(class) {
+                    throttle.start(now);
                 }
                 return Ok(permit(None));
             }
@@ -145,8 +161,8 @@ impl Gate {
             if state.backlog() == 0 {
                 state.backlog_since = now;
             }
-            if matches!(class, Class::Request | Class::Background)
-                && let Some(error) = self.refusal(&state, tenant)
+            if matches!(class, Class::Alert | Class::Request | Class::Background)
+                && let Some(error) = self.refusal(&state, tenant, class)
             {
                 return Err(self.refuse(&mut state, error));
             }
@@ -175,15 +191,21 @@ impl Gate {
         error
     }
 
-    fn refusal(&self, state: &State, tenant: &TenantId) -> Option<QueryError> {
-        let own = state.requests.waiting(tenant) + state.background.waiting(tenant);
+    fn refusal(&self, state: &State, tenant: &TenantId, class: Class) -> Option<QueryError> {
+        // Dashboards that wait take no place from alerts.
+        let alerts = [&state.alerts];
+        let requests = [&state.requests, &state.background];
+        let queues = if class == Class::Alert { alerts.as_slice() } else { requests.as_slice() };
+
+        let own: usize = queues.iter().map(|queue| queue.waiting(tenant)).sum();
         if let Some(limit) = self.queued_max.filter(|limit| own >= *limit) {
             return Some(QueryError::QueueFull { limit });
         }
-        let waiting = state.backlog();
+
+        let waiting: usize = queues.iter().map(|queue| queue.all_waiting()).sum();
         let is_overloaded = waiting >= self.backlog_max && state.backlog_since.elapsed() > BURST_MAX;
         // A tenant below its share of the backlog does not pay for the others.
-        let tenants = state.requests.waiting_tenants() + state.background.waiting_tenants();
+        let tenants: usize = queues.iter().map(|queue| queue.waiting_tenants()).sum();
         (is_overloaded && own * tenants >= self.backlog_max)
             .then_some(QueryError::Overloaded(Shed::Backlog { waiting }))
     }
@@ -191,19 +213,29 @@ impl Gate {
 
 impl State {
     fn backlog(&self) -> usize {
-        self.requests.all_waiting() + self.background.all_waiting()
+        self.alerts.all_waiting() + self.requests.all_waiting() + self.background.all_waiting()
     }
 
     fn queue(&mut self, class: Class) -> &mut FairQueue {
         match class {
             Class::Rule => &mut self.rules,
+            Class::Alert => &mut self.alerts,
             Class::Request => &mut self.requests,
             Class::Background | Class::Demoted => &mut self.background,
         }
     }
 
+    fn throttle_of(&mut self, class: Class) -> Option<&mut Throttle> {
+        match class {
+            Class::Rule => None,
+            Class::Alert => Some(&mut self.alert_throttle),
+            Class::Request | Class::Background | Class::Demoted => Some(&mut self.throttle),
+        }
+    }
+
     fn is_below_limit(&self) -> bool {
-        self.rules.running() + self.requests.running() + self.background.running() < self.permits
+        self.rules.running() + self.alerts.running() + self.requests.running() + self.background.running()
+            < self.permits
     }
 
     fn is_below_guarantee(&mut self, class: Class) -> bool {
@@ -211,7 +243,7 @@ impl State {
     }
 
     fn may_start(&mut self, class: Class, now: Instant) -> bool {
-        class == Class::Rule || self.throttle.has_room(now)
+        self.throttle_of(class).is_none_or(|throttle| throttle.has_room(now))
     }
 
     fn is_overloaded(&self, now: Instant) -> bool {
@@ -221,6 +253,9 @@ impl State {
     /// Starts the waiting queries for which there is room.
     fn start_waiting(&mut self, now: Instant) {
         while let Some(class) = self.next_class(now) {
+            if let Some(throttle) = self.throttle_of(class) {
+                throttle.start(now);
+            }
             let order = if class == Class::Rule { Order::OldestFirst } else { self.count_request_start(now) };
             self.queue(class).start_next(order);
         }
@@ -228,7 +263,7 @@ impl State {
 
     fn next_class(&mut self, now: Instant) -> Option<Class> {
         let mut first = None;
-        for class in [Class::Rule, Class::Request, Class::Background] {
+        for class in [Class::Rule, Class::Alert, Class::Request, Class::Background] {
             if self.queue(class).all_waiting() > 0 && self.may_start(class, now) {
                 if self.is_below_guarantee(class) {
                     return Some(class);
@@ -242,7 +277,6 @@ impl State {
     /// Counts the start of a waiting request, and returns which one it should be. A queue that moves quickly stays in
     /// order, because the same clients would otherwise be passed over again and again.
     fn count_request_start(&mut self, now: Instant) -> Order {
-        self.throttle.start(now);
         let (starts, updated) = self.recent_starts;
         let starts = 1.0 + starts * (-now.saturating_duration_since(updated).div_duration_f64(BURST_MAX)).exp();
         self.recent_starts = (starts, now);
@@ -259,8 +293,8 @@ impl Drop for Permit {
         if !self.ticket.is_some_and(|ticket| queue.cancel(&self.tenant, ticket)) {
             queue.finish(&self.tenant);
             let now = Instant::now();
-            if self.class != Class::Rule {
-                state.throttle.finish(now);
+            if let Some(throttle) = state.throttle_of(self.class) {
+                throttle.finish(now);
             }
             state.start_waiting(now);
         }

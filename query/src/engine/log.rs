@@ -38,6 +38,9 @@ pub struct Caller {
     pub dashboard: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub panel: Option<String>,
+    /// Whether the client says that it evaluates an alert rule.
+    #[serde(rename = "fromAlert", default, skip_serializing_if = "std::ops::Not::not")]
+    pub from_alert: bool,
 }
 
 /// A finished query.

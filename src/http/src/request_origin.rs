@@ -35,6 +35,7 @@ impl<S: Sync> FromRequestParts<S> for RequestOrigin {
                 user: header_text(&parts.headers, "x-grafana-user"),
                 dashboard: header_text(&parts.headers, "x-dashboard-uid"),
                 panel: header_text(&parts.headers, "x-panel-id"),
+                from_alert: parts.headers.get("fromalert").is_some_and(|value| value == "true"),
             },
         })))
     }

@@ -154,6 +154,33 @@ async fn a_throttle_paces_requests_and_leaves_rules_alone() {
     assert_eq!(requests.iter().flatten().count(), 3, "{requests:?}");
 }
 
+#[tokio::test]
+async fn alerts_start_at_once_while_dashboards_hold_the_permit_and_fill_the_queue() {
+    let gate = Gate::new(20, Some(1), None);
+    let tenant = TenantId::anonymous();
+    gate.throttle(Some(0.0625));
+    let mut present =
+        [Class::Request, Class::Request, Class::Alert, Class::Alert].map(|it| Box::pin(gate.enter(&tenant, it)));
+    let outcomes = present.each_mut().map(|query| query.now_or_never());
+    assert!(matches!(outcomes, [Some(Ok(_)), None, Some(Ok(_)), None]), "{outcomes:?}");
+    assert!(matches!(gate.enter(&tenant, Class::Alert).now_or_never(), Some(Err(QueryError::QueueFull { limit: 1 }))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_alerts_is_held_back_too_but_less() {
+    let gate = Gate::new(40, None, None);
+    let flood = |class| join_all((0..20).map(|_| query(&gate, class, SECOND / 10, SECOND)).collect::<Vec<_>>());
+    let control = async {
+        for _ in 0..30 {
+            gate.throttle(Some(0.125));
+            sleep(SECOND / 2).await;
+        }
+    };
+    let ((), requests, alerts) = tokio::join!(control, flood(Class::Request), flood(Class::Alert));
+    let [requests, alerts] = [requests, alerts].map(|waits| waits.iter().flatten().count());
+    assert!(requests < alerts && alerts < 10, "{requests} and {alerts}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn clients_that_a_throttled_gate_can_serve_in_time_all_get_their_turn() {
     let gate = Gate::new(20, None, None);

@@ -57,6 +57,8 @@ class Sender:
         self.hosts = list(hosts)
         self.queued = []
         self.batch = []
+        self.accepted = 0
+        self.refused_at = 0
 
     def send(self):
         self.queued.append(now())
@@ -64,6 +66,9 @@ class Sender:
             self.batch, self.queued = self.queued, []
         if self.node.write(compressed(*(series("up", self.batch, job="edge", instance=host) for host in self.hosts)))[0] == 204:
             self.batch = []
+            self.accepted += 1
+        else:
+            self.refused_at = now()
 
 
 def test_a_restarted_node_fires_no_pending_alert_on_an_old_sample_and_says_so(group, pharos):
@@ -101,7 +106,8 @@ def stall_uploads(node, connections):
 @pytest.mark.parametrize("role", ["storage", "query"])
 def test_pushes_that_are_refused_for_lack_of_capacity_page_nobody(group, pharos, role):
     """The hosts of a sender that got 503 counted as absent."""
-    absent = [{"alert": name, "expr": f"absent_over_time(up{{instance='{name}'}}[6s])"} for name in ["Goes", "Stays"]]
+    # The range must outlast a slow push and the report of a query node, which takes up to two checks of two seconds.
+    absent = [{"alert": name, "expr": f"absent_over_time(up{{instance='{name}'}}[12s])"} for name in ["Goes", "Stays"]]
     (group.folder / "rules.yml").write_text(rule_file([{"alert": "Heartbeat", "expr": "vector(1)"}, *absent]))
     config = f"global: {{evaluation_interval: 500ms}}\nrule_files: [{group.folder}/rules.yml]"
     [node] = cluster(group, pharos, 1, "--memory.limit=256MB", config=config)
@@ -115,14 +121,25 @@ def test_pushes_that_are_refused_for_lack_of_capacity_page_nobody(group, pharos,
     with repeating(sender.send, 0.5):
         eventually("the hosts are present", lambda: total(node, "count(up)") == len(sender.hosts) and firing() == ["Heartbeat"], PATIENCE)
         with ExitStack() as connections:
-            eventually("the sender is refused", lambda: stall_uploads(receiving, connections) or sender.batch, PATIENCE)
-            eventually("the ranges are empty", lambda: not query(node, "last_over_time(up[8s])"), PATIENCE)
+            stalled_after = set()
+
+            def are_ranges_empty():
+                # A push that was in flight while the uploads arrived has left room for the next one.
+                if sender.accepted not in stalled_after:
+                    stalled_after.add(sender.accepted)
+                    stall_uploads(receiving, connections)
+                return not query(node, "last_over_time(up[14s])")
+
+            eventually("the ranges are empty", are_ranges_empty, PATIENCE)
+            assert sender.refused_at
             wait_for_evaluations(node, "Stays", 2)
             assert firing() == ["Heartbeat"]
             assert "has no current sample: Pharos delayed pushes" in rules_of(node)["Stays"]["warnings"][0]
 
-        eventually("the sender has caught up", lambda: "inputHealth" not in rules_of(node)["Goes"], PATIENCE)
-        sender.hosts.remove("Goes")
+        # A host whose last sample is from before a refusal would rightly be held for two minutes.
+        eventually("the sender has caught up", lambda: total(node, "timestamp(up{instance='Goes'})") * 1000 > sender.refused_at, PATIENCE)
+        eventually("the hold ends", lambda: "inputHealth" not in rules_of(node)["Goes"], PATIENCE)
+        sender.hosts = [host for host in sender.hosts if host != "Goes"]
         eventually("the silent host pages", lambda: firing() == ["Heartbeat", "Goes"], PATIENCE)
 
 

@@ -352,7 +352,7 @@ impl App {
                 rules.tenants().try_for_each(|tenant| tenant_ids::check(tenant, self.node.cluster.protocol()))?;
                 Ok(Vec::new())
             }
-            AUTH_DOCUMENT => self.auth.check(text, self.node.cluster.protocol(), self.clock.now_ms()),
+            AUTH_DOCUMENT => self.auth.check(text, self.clock.now_ms()),
             VIEWS_DOCUMENT => check_unambiguous(text).and_then(|()| self.views.check(text)).map(|()| Vec::new()),
             RETENTION_RECORD_DOCUMENT => Err("only nodes write it: use `pharos cluster retention`".to_owned()),
             _ => Ok(Vec::new()),

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use pharos_cluster::meta::Documents;
 use pharos_fs::{Disk, read_text};
 use pharos_http_client::ClientContext;
-use pharos_model::{Feature, TimestampMs};
+use pharos_model::TimestampMs;
 use pharos_watch::TakeLatest;
 use prometheus::Registry;
 use tokio::sync::watch;
@@ -197,16 +197,9 @@ impl Authenticator {
         if identity.has_expired(now_ms) { Err(Refusal::Expired) } else { Ok(Arc::clone(identity)) }
     }
 
-    /// Validates a new version of the document, for a cluster with this protocol version. Returns its warnings.
-    pub fn check(&self, text: &str, protocol: u32, now_ms: TimestampMs) -> Result<Vec<String>, String> {
+    /// Validates a new version of the document. Returns its warnings.
+    pub fn check(&self, text: &str, now_ms: TimestampMs) -> Result<Vec<String>, String> {
         let Some(policy) = Policy::read(text)? else { return Ok(Vec::new()) };
-        if !Feature::Auth.is_in(protocol) {
-            return Err("nodes of an older release would not enforce it: upgrade all nodes first".to_owned());
-        }
-        if policy.oidc.needs_claim_grants && !Feature::ClaimGrants.is_in(protocol) {
-            let keys = "claim_grants, bearer_token_file and lists of audiences";
-            return Err(format!("nodes of an older release would reject {keys}: upgrade all nodes first"));
-        }
         // An operator from OIDC does not count, because nothing shows that the provider issues such a token.
         let has_operator = policy.identities().any(|it| it.is_operator() && !it.has_expired(now_ms));
         if policy.mode == Mode::Enforce && !has_operator && self.operator.is_none() {
@@ -263,26 +256,12 @@ mod tests {
     }
 
     #[test]
-    fn a_document_is_rejected_during_an_upgrade_or_if_it_locks_everybody_out() {
+    fn a_document_is_rejected_if_it_locks_everybody_out() {
         let auth = authenticator(None);
-        assert_eq!(auth.check(OPERATOR, Feature::Auth.since(), 0), Ok(vec![]));
-        assert!(auth.check(OPERATOR, Feature::Auth.since() - 1, 0).unwrap_err().contains("upgrade all nodes"));
-        assert_eq!(auth.check("", Feature::Auth.since() - 1, 0), Ok(vec![]));
-        assert!(auth.check(OPERATOR, Feature::Auth.since(), 1000).unwrap_err().contains("nobody could change it"));
-        assert_eq!(auth.check("mode: report", Feature::Auth.since(), 0), Ok(vec![]));
-        assert_eq!(authenticator(Some(token(1))).check("identities: []", Feature::Auth.since(), 0), Ok(vec![]));
-    }
-
-    #[test]
-    fn keys_that_would_close_an_older_node_are_rejected_during_an_upgrade() {
-        let auth = authenticator(Some(token(1)));
-        let since = Feature::ClaimGrants.since();
-        let document =
-            |keys| format!("oidc: [{{issuer: 'https://a', roles_claim: r, role_mapping: {{a: [operator]}}, {keys}}}]");
-        assert_eq!(auth.check(&document("audience: a"), since - 1, 0), Ok(vec![]));
-        for keys in ["audience: [a]", "audience: a, claim_grants: null", "audience: a, bearer_token_file: ''"] {
-            assert!(auth.check(&document(keys), since - 1, 0).unwrap_err().contains("upgrade all nodes"), "{keys}");
-            assert_eq!(auth.check(&document(keys), since, 0), Ok(vec![]));
-        }
+        assert_eq!(auth.check(OPERATOR, 0), Ok(vec![]));
+        assert_eq!(auth.check("", 0), Ok(vec![]));
+        assert!(auth.check(OPERATOR, 1000).unwrap_err().contains("nobody could change it"));
+        assert_eq!(auth.check("mode: report", 0), Ok(vec![]));
+        assert_eq!(authenticator(Some(token(1))).check("identities: []", 0), Ok(vec![]));
     }
 }

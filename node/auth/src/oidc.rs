@@ -56,8 +56,6 @@ pub(super) struct ProviderEntry {
 #[derive(Debug, Default)]
 pub(super) struct Providers {
     by_issuer: BTreeMap<String, Provider>,
-    /// Whether an entry has keys that nodes without `Feature::ClaimGrants` reject.
-    pub needs_claim_grants: bool,
 }
 
 #[derive(Debug)]
@@ -70,9 +68,6 @@ struct Provider {
 impl Providers {
     pub(super) fn add(&mut self, entry: ProviderEntry) -> Result<(), String> {
         let issuer = entry.issuer.clone();
-        self.needs_claim_grants |= matches!(entry.audience, Some(OneOrMany::Many(_)))
-            || entry.claim_grants.is_some()
-            || entry.bearer_token_file.is_some();
         let provider =
             Provider::new(entry).map_err(|reason| format!("oidc entry {}: {reason}", self.by_issuer.len() + 1))?;
         match self.by_issuer.insert(issuer.clone(), provider) {

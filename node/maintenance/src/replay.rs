@@ -17,7 +17,7 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Commits a command of a replay or of the ledger, from any node. Applying one twice changes nothing.
 pub(crate) async fn propose(cluster: &RaftNode, partition: PartitionId, command: Bytes) -> Result<Bytes, String> {
     let sending = SendOptions { linger: Duration::ZERO, timeout: PROPOSAL_TIMEOUT, repeat: OnUnknownOutcome::Retry };
-    let command = fence::exempt(cluster.protocol(), command);
+    let command = fence::exempt(command);
     cluster.propose(partition, command, sending).await.map(ignore_refusal).map_err(|error| error.to_string())
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use pharos_cluster::StateMachine;
 use pharos_cluster::node::BoxError;
+use pharos_model::PartitionId;
 use pharos_model::causes::with_causes;
-use pharos_model::{Feature, PartitionId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::stores::Stores;
 use pharos_replica::{deletion_markers, dropped_tenants, fence};
@@ -105,14 +105,13 @@ impl CatchUp {
 }
 
 async fn apply_command(machine: Arc<dyn StateMachine>, command: Bytes) -> Result<Bytes, String> {
-    // The command reaches no other node, so the protocol version of the cluster does not matter.
-    let command = fence::exempt(Feature::Layouts.since(), command);
+    let command = fence::exempt(command);
     let applied = pharos_blocking::spawn(move || machine.apply(&[command]).pop().unwrap_or_default()).await;
     applied.map(dropped_tenants::ignore_refusal).map_err(|panicked| panicked.to_string())
 }
 
 /// Returns the commands that close a partition's heads for the time that its data files cover. A head that has missed
-/// a seal would otherwise accept samples that are too old, and a sealer before protocol version 9 would drop them.
+/// a seal would otherwise accept samples that are too old.
 async fn seal_floors(catalog: &Catalog) -> Result<Vec<Bytes>, CommitError> {
     let mut commands = Vec::new();
     for tenant in catalog.tenants().await? {

@@ -196,7 +196,7 @@ pub struct RaftHeadLog(pub Arc<cluster::RaftNode>);
 impl HeadLog for RaftHeadLog {
     async fn propose(&self, partition: PartitionId, command: Bytes) -> Result<(), HeadLogError> {
         let sending = SendOptions { linger: Duration::ZERO, timeout: COMMAND_MAX, repeat: OnUnknownOutcome::Retry };
-        let proposed = self.0.propose(partition, fence::exempt(self.0.protocol(), command), sending).await;
+        let proposed = self.0.propose(partition, fence::exempt(command), sending).await;
         proposed.map(drop).map_err(|error| HeadLogError(error.to_string()))
     }
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_u64, put_varint};
-use pharos_model::{Feature, RecordKind, ResponseKind, TenantId, TimestampMs};
+use pharos_model::{RecordKind, ResponseKind, TenantId, TimestampMs};
 use pharos_storage::partition::Partition;
 use pharos_storage::record::Command;
 
@@ -145,8 +145,8 @@ pub fn routed(epoch: u64, era: usize, command: Bytes) -> Bytes {
 }
 
 /// Lets a command that restores the partition's own data pass the fence.
-pub fn exempt(protocol: u32, command: Bytes) -> Bytes {
-    if Feature::Layouts.is_in(protocol) && is_append(&command) { routed(ANY_EPOCH, 0, command) } else { command }
+pub fn exempt(command: Bytes) -> Bytes {
+    if is_append(&command) { routed(ANY_EPOCH, 0, command) } else { command }
 }
 
 pub fn refusal(response: &[u8]) -> Option<Refusal> {
@@ -167,14 +167,13 @@ pub fn decode_tenants(response: &[u8]) -> Result<Vec<String>, Malformed> {
 }
 
 /// Encodes a command that ends an era. [`tenant_beyond_end`] decodes the response.
-pub fn end_era(protocol: u32, EraEnd { era, at_ms }: EraEnd) -> Bytes {
-    let kind = if Feature::EraCancellation.is_in(protocol) { RecordKind::EndEraAndSearch } else { RecordKind::EndEra };
-    let mut out = header(kind as u8, era);
+pub fn end_era(EraEnd { era, at_ms }: EraEnd) -> Bytes {
+    let mut out = header(RecordKind::EndEraAndSearch as u8, era);
     put_signed(&mut out, at_ms);
     out.into()
 }
 
-/// Returns a tenant that has samples beyond the end, if there is one. Its name is empty before protocol version 8.
+/// Returns a tenant that has samples beyond the end, if there is one.
 pub fn tenant_beyond_end(response: &[u8]) -> Option<String> {
     response.get(1..).map(|tenant| String::from_utf8_lossy(tenant).into_owned())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use pharos_cluster::liveness::Liveness;
-use pharos_model::{Feature, PartitionId};
+use pharos_model::PartitionId;
 use pharos_rpc::peers::CallError;
 use pharos_storage::manifest::PointerError;
 use pharos_storage::retention::FileSizes;
@@ -44,7 +44,6 @@ async fn of_partition(
     partition: PartitionId,
 ) -> Result<FileSizes, PointerError> {
     if let Some(peers) = peers
-        && local.cluster.supports(Feature::FileSizeReports)
         && local.stores.get(partition).is_none()
         && let Some(sizes) = request_from_replica(local, peers, partition).await
     {

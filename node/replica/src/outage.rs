@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use pharos_model::{Feature, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange};
+use pharos_model::{Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange};
 use pharos_storage::select::{PartitionReader, ReadError, Readers};
 
 pub(crate) use self::survey::ProgressRequest;
@@ -55,15 +55,6 @@ impl Outage {
 
     pub fn unconfirmed(&self) -> &Unconfirmed {
         &self.unconfirmed
-    }
-
-    /// Returns the read indexes that other nodes may be asked to skip.
-    pub fn unconfirmed_for_peers(&self) -> Unconfirmed {
-        if self.local.cluster.supports(Feature::UnconfirmedReads) {
-            self.unconfirmed.clone()
-        } else {
-            Unconfirmed::default()
-        }
     }
 
     pub fn head(&self, partition: PartitionId) -> HeadAccess {

@@ -11,7 +11,7 @@ use pharos_cluster::node as cluster;
 use pharos_ingest::scrape::Ownership;
 use pharos_model::partition::TargetKey;
 use pharos_model::supervisor::Need;
-use pharos_model::{Clock, Feature, LabelSet, PartitionId, Supervisor, TenantId, partition, tenant};
+use pharos_model::{Clock, LabelSet, PartitionId, Supervisor, TenantId, partition};
 use pharos_rules::manager::Leadership;
 use pharos_watch::Latest;
 use tokio::sync::watch;
@@ -38,7 +38,6 @@ pub struct OwnedPartitions {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Led {
     partitions: BTreeSet<PartitionId>,
-    protocol: u32,
     /// A registration can move the targets of a tenant.
     registry: RegistryStatus,
     /// Targets move when an era starts, so that their samples are written where they are scraped.
@@ -57,7 +56,6 @@ impl Led {
         let generations: Vec<Generation> = topology.placement.iter().map(|placed| placed.generation).collect();
         Self {
             partitions,
-            protocol: cluster.protocol(),
             registry: cluster.meta().registry_status(),
             era: cluster.meta().schedule().era_at(clock.now_ms()),
             recovered_at: before.misses_restart(&generations).then(|| clock.monotonic()).or(before.recovered_at),
@@ -68,11 +66,6 @@ impl Led {
     /// The partitions that growth has added do not count, because they have lost nothing.
     fn misses_restart(&self, generations: &[Generation]) -> bool {
         self.generations.iter().zip(generations).any(|(known, current)| known < current)
-    }
-
-    fn scrapes(&self, tenant: &TenantId, partition: PartitionId) -> bool {
-        let is_supported = Feature::ScrapeTenants.is_in(self.protocol) || tenant.as_str() == tenant::ANONYMOUS;
-        is_supported && self.partitions.contains(&partition)
     }
 }
 
@@ -148,7 +141,7 @@ impl Ownership for OwnedPartitions {
     }
 
     fn may_own(&self, tenant: &TenantId, key: TargetKey) -> bool {
-        self.led.load().scrapes(tenant, self.partition_of_target(tenant, key))
+        self.led.load().partitions.contains(&self.partition_of_target(tenant, key))
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
@@ -175,18 +168,6 @@ mod tests {
     use pharos_model::NodeId;
 
     use super::*;
-
-    #[test]
-    fn the_targets_of_tenants_wait_for_the_end_of_an_upgrade() {
-        let scraped = |protocol| {
-            let led = Led { partitions: [PartitionId(0)].into(), protocol, ..Led::default() };
-            ["anonymous", "a"].map(|name| led.scrapes(&TenantId::new(name).unwrap(), PartitionId(0)))
-        };
-        assert_eq!(
-            (scraped(Feature::ScrapeTenants.since() - 1), scraped(Feature::ScrapeTenants.since())),
-            ([true, false], [true, true])
-        );
-    }
 
     #[test]
     fn a_restarted_partition_counts_as_a_recovery_and_an_added_one_does_not() {

@@ -9,7 +9,7 @@ use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_ingest::scrape::Ownership;
 use pharos_ingest::scrape::series_lists::{ListLog, SeriesLists};
 use pharos_model::partition::TargetKey;
-use pharos_model::{Feature, LabelSet, PartitionId, TenantId};
+use pharos_model::{LabelSet, PartitionId, TenantId};
 use tokio::sync::watch;
 
 use crate::local_partitions::LocalPartitions;
@@ -39,7 +39,7 @@ impl Ownership for ScrapeOwnership {
     }
 
     fn list_log(&self) -> Option<&dyn ListLog> {
-        if self.local.cluster.supports(Feature::SeriesLists) { Some(self) } else { None }
+        Some(self)
     }
 }
 

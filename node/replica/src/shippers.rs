@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_cluster::node::RaftNode;
-use pharos_model::{Feature, PartitionId};
+use pharos_model::PartitionId;
 use pharos_storage::shipping::{ForeignObject, Shipper, ShippingContext, ShippingStatus};
 use pharos_watch::Latest;
 use tokio::sync::watch;
@@ -14,18 +13,17 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub struct Shippers {
     pub context: Arc<ShippingContext>,
-    cluster: Arc<RaftNode>,
     running: watch::Sender<BTreeMap<PartitionId, Arc<Shipper>>>,
 }
 
 impl Shippers {
-    pub fn new(context: ShippingContext, cluster: Arc<RaftNode>) -> Self {
-        Self { context: Arc::new(context), cluster, running: watch::Sender::default() }
+    pub fn new(context: ShippingContext) -> Self {
+        Self { context: Arc::new(context), running: watch::Sender::default() }
     }
 
     /// Returns the interval in effect, or `None` if nothing is shipped.
     pub fn interval(&self) -> Option<Duration> {
-        self.context.interval().filter(|_| self.cluster.supports(Feature::WalShipping))
+        self.context.interval()
     }
 
     pub fn insert(&self, partition: PartitionId, shipper: Arc<Shipper>) {

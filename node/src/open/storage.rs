@@ -214,7 +214,7 @@ fn local_partitions(
                 .with_disk(disk_cache),
         ),
         metrics,
-        shippers: Shippers::new(shipping, cluster.clone()),
+        shippers: Shippers::new(shipping),
         is_clustered: member.is_some(),
     }))
 }

@@ -165,11 +165,7 @@ impl Eras {
     async fn set_fences(&self, end: EraEnd) -> Result<(), PreparationError> {
         let sending = SendOptions { linger: Duration::ZERO, timeout: STEP_TIMEOUT, repeat: OnUnknownOutcome::Retry };
         let set = |partition| async move {
-            let response = self
-                .local
-                .cluster
-                .propose(partition, fence::end_era(self.local.cluster.protocol(), end), sending)
-                .await;
+            let response = self.local.cluster.propose(partition, fence::end_era(end), sending).await;
             let response = response.map_err(|error| PreparationError::Partition(partition, error))?;
             let tenant = fence::tenant_beyond_end(&response);
             tenant.map_or(Ok(()), |tenant| Err(PreparationError::HasLaterSamples { partition, tenant }))

@@ -116,7 +116,7 @@ impl Cluster {
             catalogs: pharos_replica::catalogs::Catalogs::new(bucket, pointers, HOUR_MS, None, 1),
             cache: Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone())),
             metrics: metrics.clone(),
-            shippers: Shippers::new(shipping, cluster.clone()),
+            shippers: Shippers::new(shipping),
             is_clustered: false,
         });
         let maintenance = Maintenance {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
 use pharos_cluster::majority::is_majority;
-use pharos_model::{Feature, NodeId, PartitionId};
+use pharos_model::{NodeId, PartitionId};
 use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -100,8 +100,7 @@ async fn progress_of(local: &LocalPartitions, partitions: &BTreeSet<u16>) -> Vec
         }
     }
     let alive = local.locator.liveness.filter_alive(requests.keys().copied());
-    let asks_peers = local.cluster.supports(Feature::UnconfirmedReads);
-    requests.retain(|node, _| *node == local.locator.own || asks_peers && alive.contains(node));
+    requests.retain(|node, _| *node == local.locator.own || alive.contains(node));
     let calls: Vec<_> = requests.into_iter().map(|(node, request)| progress_at(local, node, request)).collect();
     join_all(calls).await.concat()
 }

@@ -264,7 +264,11 @@ fn a_fence_refuses_outdated_appends_after_a_restart_and_on_a_new_replica() {
 fn the_end_of_an_era_refuses_later_samples_unless_their_router_knows_the_next_era() {
     let dir = tempfile::tempdir().unwrap();
     let (machine, _) = open(dir.path());
-    let end = |era, at_ms| fence::end_era(7, EraEnd { era, at_ms });
+    // This is the kind that was written before protocol version 8.
+    let end = |era, at_ms| {
+        let current = fence::end_era(EraEnd { era, at_ms });
+        Bytes::from([&[pharos_model::RecordKind::EndEra as u8][..], &current[1..]].concat())
+    };
     let responses = machine.apply(&[sample(100), end(0, 100), end(0, 200), end(0, 150)]);
     assert_eq!(
         [1, 2, 3].map(|at| responses[at].is_empty()),
@@ -280,7 +284,7 @@ fn the_end_of_an_era_refuses_later_samples_unless_their_router_knows_the_next_er
     machine.apply(&[end(1, 300)]);
     assert_eq!([is_refused(0, 250), is_refused(1, 250), is_refused(1, 300)], [true, false, true]);
     assert!(!is_refused(1, 1001), "a sample that is too far ahead is left to the head");
-    assert_eq!(fence::refusal(&machine.apply(&[fence::exempt(7, sample(400))])[0]), None);
+    assert_eq!(fence::refusal(&machine.apply(&[fence::exempt(sample(400))])[0]), None);
     machine.apply(&[fence::forget_end()]);
     assert!(!is_refused(0, 500));
 }
@@ -289,7 +293,7 @@ fn the_end_of_an_era_refuses_later_samples_unless_their_router_knows_the_next_er
 fn only_samples_that_are_not_deleted_are_beyond_the_end_of_an_era() {
     let dir = tempfile::tempdir().unwrap();
     let (machine, _) = open(dir.path());
-    let end = fence::end_era(8, EraEnd { era: 0, at_ms: 200 });
+    let end = fence::end_era(EraEnd { era: 0, at_ms: 200 });
     assert_eq!(end, &b"\x97\x00\x90\x03"[..]);
     let matchers = [pharos_model::Matcher::equal("__name__", "m")];
     let range = pharos_model::TimeRange::new(800, 1000);

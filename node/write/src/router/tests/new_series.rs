@@ -35,7 +35,7 @@ impl Bench {
             catalogs: Catalogs::new(bucket, Arc::new(MetaPointers(cluster.meta().clone())), 0, None, 1),
             cache: Arc::new(FileCache::new(1 << 20, metrics.clone())),
             metrics,
-            shippers: Shippers::new(ShippingContext::new(None, 0, clock.clone(), &registry).unwrap(), cluster.clone()),
+            shippers: Shippers::new(ShippingContext::new(None, 0, clock.clone(), &registry).unwrap()),
             is_clustered: false,
         });
         let guard = MemoryGuard::new(local.clone(), local.locator.liveness.clone(), clock, 1 << 40, &registry).unwrap();

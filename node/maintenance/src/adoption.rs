@@ -93,7 +93,6 @@ impl Adopter {
             scratch: self.storage_path.join(SCRATCH_DIR).join(partition.0.to_string()),
             target,
             skips_damage: self.accepts_loss,
-            protocol: self.cluster.protocol(),
         };
         let replayed = Box::pin(replay.run(|command| replay::propose(&self.cluster, partition, command))).await?;
         replay::report(partition, replayed);

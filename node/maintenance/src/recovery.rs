@@ -16,7 +16,6 @@ use pharos_model::clock::SystemClock;
 use pharos_replica::config::{CLUSTER_DIR, HEAD_DIR};
 use pharos_replica::host::Host;
 use pharos_replica::stores::{StoreOptions, Stores};
-use pharos_rpc::protocol::PROTOCOL;
 use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::manifest::CommitError;
 use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectMetrics};
@@ -113,8 +112,7 @@ impl Recovery {
             // Each partition gets its own stores, so that only one is in memory at a time.
             let stores = self.stores()?;
             let catalog = pointers.catalog(partition, &self.bucket).await?;
-            // A recovered cluster has the newest protocol version.
-            let catch_up = CatchUp::read(&catalog, &stores, PROTOCOL).await?;
+            let catch_up = CatchUp::read(&catalog, &stores).await?;
             let catch_up = if self.host.closes_adopted_blocks() { catch_up } else { catch_up.without_floors() };
             let prepare = |machine, applied| catch_up.apply(machine, &self.survivor.cluster().id, applied);
             self.survivor

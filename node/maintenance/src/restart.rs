@@ -41,7 +41,7 @@ pub(crate) async fn restart_loop(local: Arc<LocalPartitions>) {
 
 async fn restart(local: &LocalPartitions, partition: PartitionId) -> Result<(), BoxError> {
     // This comes first, so that the replica is left alone while the object store is down.
-    let catch_up = CatchUp::read(local.catalogs.get(partition), &local.stores, local.cluster.protocol()).await?;
+    let catch_up = CatchUp::read(local.catalogs.get(partition), &local.stores).await?;
     Ok(local
         .cluster
         .restart_replica(partition, |machine, applied| catch_up.apply(machine, &local.cluster.cluster().id, applied))
@@ -57,7 +57,7 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    pub(crate) async fn read(catalog: &Catalog, stores: &Stores, protocol: u32) -> Result<Self, CommitError> {
+    pub(crate) async fn read(catalog: &Catalog, stores: &Stores) -> Result<Self, CommitError> {
         let deletions = deletion_markers::read(catalog.bucket()).await?;
         let deletions = deletions.iter().map(|(tenant, deletion)| dropped_tenants::command(tenant, deletion)).collect();
         let floors = seal_floors(catalog).await?;
@@ -72,7 +72,6 @@ impl CatchUp {
                 scratch,
                 target: ReplayTarget::Restarted { applied: None },
                 skips_damage: false,
-                protocol,
             },
         })
     }

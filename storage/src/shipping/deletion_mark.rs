@@ -12,7 +12,7 @@ use pharos_model::{RecordKind, TimestampMs};
 pub struct DeletionMark(Mutex<Option<TimestampMs>>);
 
 impl DeletionMark {
-    /// Encodes a command whose response is the mark. It needs version 10 of the cluster protocol.
+    /// Encodes a command whose response is the mark.
     pub fn read() -> Bytes {
         Bytes::from(vec![RecordKind::DeletionMark as u8])
     }

@@ -83,7 +83,7 @@ impl KnownChains {
     }
 }
 
-/// The ledger of one replica. It is empty until protocol version 9 has taken effect.
+/// The ledger of one replica. Releases before protocol version 9 have left it empty.
 #[derive(Debug, Default)]
 pub struct ChainLedger(Mutex<KnownChains>);
 

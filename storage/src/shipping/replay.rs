@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pharos_append::RejectReason;
 use pharos_fs::FileSystem;
-use pharos_model::{Feature, PartitionId, TenantId, TimestampMs};
+use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tokio::sync::mpsc;
 use tracing::warn;
 
@@ -107,8 +107,6 @@ pub struct Replay {
     pub target: ReplayTarget,
     /// Whether damaged objects, and the segments after them, are left out instead of failing the replay.
     pub skips_damage: bool,
-    /// The protocol version whose commands the target can apply.
-    pub protocol: u32,
 }
 
 impl Replay {
@@ -124,8 +122,8 @@ impl Replay {
         }
 
         let stored = StoredChains::read(bucket, *partition).await?;
-        let uses_ledger = Feature::ChainLedger.is_in(self.protocol) && !stored.all().is_empty();
-        if uses_ledger && matches!(self.target, ReplayTarget::Group | ReplayTarget::NewGroup) {
+        let has_chains = !stored.all().is_empty();
+        if has_chains && matches!(self.target, ReplayTarget::Group | ReplayTarget::NewGroup) {
             let ledger = propose(KnownChains::default().command()).await.map_err(ReplayError::Propose)?;
             let ledger = KnownChains::decode(&ledger).map_err(RecordError::from)?;
             if stored.listing.live_ends().all(|end| ledger.contains(end)) {
@@ -137,7 +135,7 @@ impl Replay {
 
         protect(bucket, *partition).await?;
         let replayed = self.load_and_propose(&propose).await?;
-        if uses_ledger {
+        if has_chains {
             propose(stored.all().command()).await.map_err(ReplayError::Propose)?;
         }
         unprotect(bucket, *partition).await?;
@@ -192,18 +190,16 @@ impl Replay {
         }
 
         // Replacements are large, so those that the partition would skip are not downloaded.
-        if Feature::ReplacedSamples.is_in(self.protocol) && missed.iter().any(|record| record.is_replacement) {
+        if missed.iter().any(|record| record.is_replacement) {
             let mark = propose(DeletionMark::read()).await.map_err(ReplayError::Propose)?;
             let mark_ms = DeletionMark::decode(&mark).map_err(RecordError::from)?.get();
             missed.retain(|record| Some(record.time_ms) > mark_ms);
         }
 
-        let has_marks = Feature::DeletionMarks.is_in(self.protocol);
         for batch in missed.chunks(RECORDS_AT_ONCE) {
             for read in read_records(&self.bucket, batch).await? {
                 let command = match read {
-                    Ok((time_ms, command)) if has_marks => DeletionMark::unless_reached(time_ms, &command),
-                    Ok((_, command)) => command,
+                    Ok((time_ms, command)) => DeletionMark::unless_reached(time_ms, &command),
                     Err(_) if self.skips_damage => continue,
                     Err(damage) => return Err(damage.into()),
                 };
@@ -211,9 +207,7 @@ impl Replay {
             }
         }
 
-        if has_marks {
-            propose(DeletionMark::raise(newest_ms)).await.map_err(ReplayError::Propose)?;
-        }
+        propose(DeletionMark::raise(newest_ms)).await.map_err(ReplayError::Propose)?;
         Ok(())
     }
 

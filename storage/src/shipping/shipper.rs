@@ -26,7 +26,6 @@ pub use self::leadership::Leadership;
 use self::receipt::ReceiptWrites;
 use super::context::ShippingContext;
 use super::encoding::{ManifestVersions, encode};
-use super::ledger::KnownChains;
 use super::names::{ChainId, ObjectKind, ObjectName, end_key, folder};
 use super::plan::{Backlog, RETRY, is_renewal_due, is_segment_due};
 use super::stored::{ForeignObject, Replaceable, StoredChains};
@@ -96,8 +95,6 @@ struct Work {
     last_started: Option<ChainId>,
     /// Whether the objects of earlier leaders have been examined.
     has_surveyed: bool,
-    /// The objects that this shipper has written or adopted, and that are not in the ledger because there is none yet.
-    unrecorded: KnownChains,
     /// The monotonic time before which a partition without samples does not list its folder again.
     next_listing: Duration,
     garbage: Replaceable,
@@ -112,8 +109,6 @@ struct Chain {
     position: u64,
     started: Duration,
     has_segments: bool,
-    /// Whether its base has the versions of the manifests, and is in the receipt.
-    has_format_2: bool,
     /// The number of takeovers of the store when the chain was started.
     takeovers: u64,
     /// A segment whose name may be in the ledger, or whose write has an unknown outcome.
@@ -165,13 +160,14 @@ impl Shipper {
     /// node has committed. [`Self::run`] must be running. If shipping is off, this waits until the store has no chain,
     /// which would lack the changes.
     pub async fn flush(&self) {
-        if self.context.interval.is_none() && self.look(|it| !it.tenants().is_empty()).await.unwrap_or(true) {
-            self.wake.notify_one();
-            drop(self.progress.subscribe().wait_for(|progress| progress.has_discarded_chains).await);
-        }
-        if self.interval().is_none() {
+        if self.context.interval.is_none() {
+            if self.look(|it| !it.tenants().is_empty()).await.unwrap_or(true) {
+                self.wake.notify_one();
+                drop(self.progress.subscribe().wait_for(|progress| progress.has_discarded_chains).await);
+            }
             return;
         }
+
         let position = self.partition.recorder().end();
         self.awaited.fetch_max(position, Ordering::Relaxed);
         self.wake.notify_one();
@@ -193,14 +189,10 @@ impl Shipper {
         ShippingStatus { unshipped_age: Duration::from_millis(age_ms as u64), is_preliminary, error, foreign }
     }
 
-    fn interval(&self) -> Option<Duration> {
-        self.context.interval.filter(|_| self.leadership.all_nodes_ship())
-    }
-
     /// Does the work that is due, and returns the pause before the next step.
     pub(super) async fn step(&self) -> Duration {
         let work = &mut *self.work.lock().await;
-        let done = match self.interval() {
+        let done = match self.context.interval {
             Some(interval) => self.ship(work, interval).await,
             None => self.stand_by(work).await,
         };
@@ -270,15 +262,12 @@ impl Shipper {
             is_pressed: self.context.budget.is_half_used(),
         };
 
-        let renews = is_renewal_due(self.context.clock.monotonic().saturating_sub(chain.started), chain.has_segments)
-            || (!chain.has_format_2 && self.leadership.all_nodes_read_format_2());
+        let renews = is_renewal_due(self.context.clock.monotonic().saturating_sub(chain.started), chain.has_segments);
         // A renewal does not wait for its turn, because the segments must keep flowing meanwhile.
         let permit = renews.then(|| self.context.bases.try_acquire().ok()).flatten();
 
         if chain.position == end {
             self.record_shipped(end, now_ms);
-            // This fills the ledger of an idle partition once protocol version 9 has taken effect.
-            self.record(&mut work.unrecorded, KnownChains::default()).await?;
         } else if permit.is_some() || is_segment_due(backlog, interval) {
             self.ship_segments(work).await?;
         }
@@ -372,7 +361,7 @@ impl Shipper {
         within(REQUEST_TIMEOUT, &key, self.catalog.bucket().put(&key, object)).await?;
         self.context.metrics.count(name.kind, bytes);
         // Without this, a copy of the store that lacks the last objects would look like a complete one.
-        if name.kind != ObjectKind::Part && self.leadership.all_nodes_read_format_2() {
+        if name.kind != ObjectKind::Part {
             let key = end_key(self.id());
             let end = encode(&key, |out| out.extend_from_slice(name.to_string().as_bytes()));
             within(REQUEST_TIMEOUT, &key, self.catalog.bucket().put(&key, end)).await?;
@@ -384,12 +373,12 @@ impl Shipper {
     }
 
     /// Ensures that the object store names the data files that have replaced samples in the head. Otherwise a restore
-    /// would find those samples in neither. Returns the versions of the manifests, if the format can record them.
-    async fn publish_manifests(&self) -> Result<Option<ManifestVersions>, ShipError> {
+    /// would find those samples in neither. Returns the versions of the manifests.
+    async fn publish_manifests(&self) -> Result<ManifestVersions, ShipError> {
         let with_heads = self.look(Partition::tenants).await?;
         let mut pending = self.catalog.versions().await.map_err(CommitError::from)?;
         pending.retain(|(tenant, _)| with_heads.binary_search(tenant).is_ok());
-        let versions = self.leadership.all_nodes_read_format_2().then(|| pending.iter().cloned().collect());
+        let versions = pending.iter().cloned().collect();
         self.publish(pending).await?;
         Ok(versions)
     }

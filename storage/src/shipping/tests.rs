@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use pharos_fs::Disk;
 use pharos_model::clock::ManualClock;
-use pharos_model::{Feature, LabelSet, PartitionId, RecordKind, TenantId, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, PartitionId, RecordKind, TenantId, TimeRange, TimestampMs};
 use prometheus::Registry;
 
 use super::*;
@@ -36,8 +36,7 @@ struct TestLeadership {
     ledger: ChainLedger,
     adopted_samples: AtomicU64,
     is_deposed: AtomicBool,
-    has_old_node: AtomicBool,
-    has_format_2: AtomicBool,
+    /// False for a leader of a release before protocol version 9.
     has_ledger: AtomicBool,
 }
 
@@ -49,8 +48,6 @@ impl TestLeadership {
             ledger: ChainLedger::default(),
             adopted_samples: AtomicU64::new(0),
             is_deposed: AtomicBool::new(false),
-            has_old_node: AtomicBool::new(false),
-            has_format_2: AtomicBool::new(false),
             has_ledger: AtomicBool::new(true),
         }
     }
@@ -63,7 +60,7 @@ impl TestLeadership {
     }
 
     async fn replay(&self, target: ReplayTarget) -> Result<Replayed, ReplayError> {
-        replay_into(&self.bucket, target, Feature::ChainLedger.since(), |command| Ok(self.apply(&command))).await
+        replay_into(&self.bucket, target, |command| Ok(self.apply(&command))).await
     }
 }
 
@@ -74,7 +71,8 @@ impl Leadership for TestLeadership {
     }
 
     async fn propose(&self, _: PartitionId, command: Bytes) -> Result<Bytes, String> {
-        Ok(self.apply(&command))
+        // A shipper proposes only commands of the ledger.
+        Ok(if self.has_ledger.load(Ordering::SeqCst) { self.apply(&command) } else { Bytes::new() })
     }
 
     fn ledger(&self, _: PartitionId) -> KnownChains {
@@ -85,18 +83,6 @@ impl Leadership for TestLeadership {
         let replayed = self.replay(ReplayTarget::Leader(self.partition.clone())).await?;
         self.adopted_samples.fetch_add(replayed.samples, Ordering::SeqCst);
         Ok(())
-    }
-
-    fn all_nodes_keep_ledger(&self) -> bool {
-        self.has_ledger.load(Ordering::SeqCst)
-    }
-
-    fn all_nodes_ship(&self) -> bool {
-        !self.has_old_node.load(Ordering::SeqCst)
-    }
-
-    fn all_nodes_read_format_2(&self) -> bool {
-        self.has_format_2.load(Ordering::SeqCst)
     }
 }
 
@@ -152,8 +138,25 @@ impl Leader {
         self.shipper.status().unshipped_age
     }
 
+    /// Returns the keys of the shipped objects, except the one that names the end of the chain.
     async fn keys(&self) -> Vec<String> {
-        self.node.peer().bucket.list("wal-v1").await.unwrap()
+        let mut keys = self.node.peer().bucket.list("wal-v1").await.unwrap();
+        keys.retain(|key| *key != names::end_key(PARTITION));
+        keys
+    }
+
+    /// Makes the store look as a release before protocol version 8 has left it: in format 1, without an end or receipts.
+    async fn rewrite_in_format_1(&self) {
+        let bucket = &self.node.bucket;
+        for key in self.keys().await {
+            let (_, payload) = encoding::decode_with(&key, &bucket.get(&key).await.unwrap()).unwrap();
+            bucket.put(&key, encoding::encode(&key, |out| out.extend_from_slice(&payload))).await.unwrap();
+        }
+
+        bucket.delete(&names::end_key(PARTITION)).await.unwrap();
+        for key in bucket.list("state").await.unwrap() {
+            bucket.delete(&key).await.unwrap();
+        }
     }
 
     /// Returns the suffixes of the shipped objects, in the order of their keys.
@@ -191,20 +194,24 @@ async fn replay_at(
     applied: Option<LogPosition>,
     apply: impl Fn(Bytes) -> Result<Bytes, String>,
 ) -> Result<Replayed, ReplayError> {
-    replay_into(&node.bucket, ReplayTarget::Restarted { applied }, Feature::WalShipping.since(), apply).await
+    let mark = DeletionMark::default();
+    let apply_in_replica = |command: Bytes| match RecordKind::of(&command) {
+        Some(RecordKind::ChainLedger) => Ok(Bytes::new()),
+        Some(RecordKind::DeletionMark) => Ok(mark.apply(&command, |deletion| apply(deletion.clone()).unwrap())),
+        _ => apply(command),
+    };
+    replay_into(&node.bucket, ReplayTarget::Restarted { applied }, apply_in_replica).await
 }
 
 async fn replay_into(
     bucket: &Bucket,
     target: ReplayTarget,
-    protocol: u32,
     apply: impl Fn(Bytes) -> Result<Bytes, String>,
 ) -> Result<Replayed, ReplayError> {
     let dir = tempfile::tempdir().unwrap();
     let scratch = dir.path().join("scratch");
     let files = Arc::new(Disk);
-    let replay =
-        Replay { bucket: bucket.clone(), partition: PARTITION, files, scratch, target, skips_damage: false, protocol };
+    let replay = Replay { bucket: bucket.clone(), partition: PARTITION, files, scratch, target, skips_damage: false };
     let replayed = replay.run(|command| std::future::ready(apply(command))).await;
     assert!(!replay.scratch.exists());
     replayed

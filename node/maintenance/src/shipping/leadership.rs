@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use pharos_cluster::node::RaftNode;
-use pharos_model::{Feature, PartitionId};
+use pharos_model::PartitionId;
 use pharos_replica::stores::Stores;
 use pharos_storage::manifest::WriterTerm;
 use pharos_storage::object::Bucket;
@@ -71,7 +71,6 @@ impl Leadership for RaftLeadership {
             target: ReplayTarget::Leader(heads),
             // Nothing can read what follows the damage, and a new chain repairs the backup.
             skips_damage: true,
-            protocol: self.cluster.protocol(),
         };
 
         let while_leading = |command| async move {
@@ -82,17 +81,5 @@ impl Leadership for RaftLeadership {
         let replayed = Box::pin(replay.run(while_leading)).await?;
         info!(%partition, replayed_samples = replayed.samples, "adopted the shipped WAL of an earlier leader");
         Ok(())
-    }
-
-    fn all_nodes_ship(&self) -> bool {
-        self.cluster.supports(Feature::WalShipping)
-    }
-
-    fn all_nodes_read_format_2(&self) -> bool {
-        self.cluster.supports(Feature::ShippedWalFormat2)
-    }
-
-    fn all_nodes_keep_ledger(&self) -> bool {
-        self.cluster.supports(Feature::ChainLedger)
     }
 }

@@ -17,7 +17,7 @@ impl Shipper {
         let takeovers = self.catalog.bucket().takeovers();
         // This precedes the confirmation of the leadership, so it is no chain of a later leader.
         let newest_known = self.leadership.ledger(self.id()).newest();
-        let predecessors = self.list_predecessors(work).await?;
+        let predecessors = self.list_predecessors().await?;
         // An attempt that cannot write must neither copy the heads nor fill the ledger.
         self.catalog.bucket().ensure_matched().await?;
         // Without this, attempts that keep failing halfway would fill the store.
@@ -37,16 +37,14 @@ impl Shipper {
             self.partition.recorder().discard_before(position);
         }
         let versions = self.publish_manifests().await?;
-        let has_format_2 = versions.is_some();
         let first = ObjectName { chain, number: 0, until_ms, kind: ObjectKind::Part };
         let (last, object) = self.put_parts(export, first, versions).await?;
-        self.record(&mut work.unrecorded, KnownChains::up_to(last)).await?;
+        self.record(&KnownChains::up_to(last)).await?;
 
         // The write below may take effect even if it fails, and a replay would then ignore the previous chain.
         work.chain = None;
         self.put(last, object).await?;
-        work.chain =
-            Some(Chain { last, position, started, has_segments: false, has_format_2, takeovers, unconfirmed: None });
+        work.chain = Some(Chain { last, position, started, has_segments: false, takeovers, unconfirmed: None });
         work.garbage = predecessors;
         self.partition.recorder().discard_before(position);
         self.record_shipped(position, caught_up_ms);
@@ -58,7 +56,7 @@ impl Shipper {
         &self,
         export: Export,
         mut name: ObjectName,
-        versions: Option<ManifestVersions>,
+        versions: ManifestVersions,
     ) -> Result<(ObjectName, Bytes), ShipError> {
         let mut pieces = Pieces { export, next: 0, rest: Bytes::new() };
         let partition = self.id();
@@ -68,7 +66,7 @@ impl Shipper {
                 let payload = pieces.take(PAYLOAD_BYTES_MAX);
                 let kind = if payload.len() < PAYLOAD_BYTES_MAX { ObjectKind::Base } else { ObjectKind::Part };
                 let name = ObjectName { kind, ..name };
-                let versions = versions.as_ref().filter(|_| kind == ObjectKind::Base);
+                let versions = (kind == ObjectKind::Base).then_some(&versions);
                 Ok((pieces, name, encode_with(&name.key(partition), versions, |out| out.extend_from_slice(&payload))))
             };
 

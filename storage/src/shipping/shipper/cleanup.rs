@@ -29,7 +29,7 @@ impl Shipper {
     /// Schedules all chains for deletion. Once shipping is off they become outdated, and replaying them would bring
     /// back series that were deleted since.
     pub(super) async fn discard_chains(&self, work: &mut Work) -> Result<(), ShipError> {
-        let replaceable = self.list_predecessors(work).await?;
+        let replaceable = self.list_predecessors().await?;
         let end = end_key(self.id());
         Box::pin(self.update_receipt(Some(false))).await?;
         if replaceable.has_end() {

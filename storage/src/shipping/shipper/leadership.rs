@@ -22,13 +22,4 @@ pub trait Leadership: std::fmt::Debug + Send + Sync {
 
     /// Replays the stored chain with [`ReplayTarget::Leader`](crate::shipping::ReplayTarget::Leader).
     async fn adopt_chain(&self, partition: PartitionId, owner: WriterTerm) -> Result<(), ReplayError>;
-
-    /// Returns whether every node that may lead next ships too. Otherwise a chain could silently become outdated.
-    fn all_nodes_ship(&self) -> bool;
-
-    /// Returns whether every node can replay objects of format 2, and keeps the end of the chain up to date.
-    fn all_nodes_read_format_2(&self) -> bool;
-
-    /// Returns whether every node can apply the commands of the ledger.
-    fn all_nodes_keep_ledger(&self) -> bool;
 }

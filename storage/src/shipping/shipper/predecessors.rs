@@ -18,7 +18,7 @@ impl Shipper {
     /// Waits until no adoption of a chain can follow. It would put back the samples that were deleted before it.
     /// [`Self::run`] must be running.
     pub async fn wait_for_adoption(&self) {
-        let may_adopt = self.leadership.all_nodes_ship() && self.leadership.ledger(self.id()).is_empty();
+        let may_adopt = self.leadership.ledger(self.id()).is_empty();
         let mut progress = self.progress.subscribe();
         while may_adopt && !self.progress.peek(|progress| progress.has_predecessors) {
             self.wake.notify_one();
@@ -29,7 +29,7 @@ impl Shipper {
     /// Lists the objects that this leader may replace. The leadership is confirmed after the listing, so no later
     /// leader can have written any of them, and the ledger has all that this Raft log has produced. The caller must hold
     /// a permit for a base, because an adoption takes as much memory.
-    pub(super) async fn list_predecessors(&self, work: &mut Work) -> Result<Replaceable, ShipError> {
+    pub(super) async fn list_predecessors(&self) -> Result<Replaceable, ShipError> {
         let stored = self.list().await?;
         if stored.listing.is_protected {
             return Err(ShipError::Protected { key: protection_key(self.id()) });
@@ -42,7 +42,6 @@ impl Shipper {
         // Earlier releases kept no ledger, so only the samples of their chains can be compared.
         let is_first = self.progress.peek(|progress| !progress.has_predecessors && progress.foreign.is_none());
         let may_adopt = known.is_empty() && is_first;
-        known.extend(&work.unrecorded);
         if let Err(foreign) = stored.check(&known)
             && may_adopt
         {
@@ -53,7 +52,7 @@ impl Shipper {
                 adopted => adopted.map_err(|error| ShipError::Adoption(Box::new(error)))?,
             }
             known.extend(&stored.all());
-            self.record(&mut work.unrecorded, stored.all()).await?;
+            self.record(&stored.all()).await?;
         }
         let replaceable = stored.into_replaceable(&known)?;
         self.progress.send_modify(|progress| {
@@ -76,7 +75,7 @@ impl Shipper {
             }
             Ok(_) => {
                 let _permit = self.context.bases.acquire().await;
-                self.list_predecessors(work).await?;
+                self.list_predecessors().await?;
             }
             // Nothing is behind, and a failing store is reported elsewhere.
             Err(_) => work.next_listing = now + RELIST_PAUSE,
@@ -84,15 +83,8 @@ impl Shipper {
         Ok(())
     }
 
-    /// Commits objects to the ledger. While the cluster has none, they are kept in `unrecorded` for a later call.
-    pub(super) async fn record(&self, unrecorded: &mut KnownChains, objects: KnownChains) -> Result<(), ShipError> {
-        unrecorded.extend(&objects);
-        // This node's metadata may lag behind that of the leader which began the ledger.
-        let has_ledger = || self.leadership.all_nodes_keep_ledger() || !self.leadership.ledger(self.id()).is_empty();
-        if !unrecorded.is_empty() && has_ledger() {
-            self.leadership.propose(self.id(), unrecorded.command()).await.map_err(ShipError::Ledger)?;
-            *unrecorded = KnownChains::default();
-        }
-        Ok(())
+    /// Commits objects to the ledger.
+    pub(super) async fn record(&self, objects: &KnownChains) -> Result<(), ShipError> {
+        self.leadership.propose(self.id(), objects.command()).await.map(drop).map_err(ShipError::Ledger)
     }
 }

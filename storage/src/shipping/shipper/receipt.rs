@@ -28,7 +28,7 @@ impl Shipper {
         let mut recorded = None;
         loop {
             let current = Some((self.catalog.publications(), self.catalog.bucket().takeovers()));
-            if recorded != current && self.leadership.all_nodes_read_format_2() {
+            if recorded != current {
                 match Box::pin(self.update_receipt(None)).await {
                     Ok(()) => recorded = current,
                     // A failing store is reported elsewhere.
@@ -41,9 +41,7 @@ impl Shipper {
 
     /// Returns once the receipt has all manifests that are committed.
     pub(super) async fn flush_receipt(&self) {
-        while self.leadership.all_nodes_read_format_2()
-            && (self.publish_all().await.is_err() || self.update_receipt(None).await.is_err())
-        {
+        while self.publish_all().await.is_err() || self.update_receipt(None).await.is_err() {
             tokio::time::sleep(TICK).await;
         }
     }
@@ -54,10 +52,6 @@ impl Shipper {
 
     /// Adds the manifests that this node has published. With `None`, it keeps what the receipt says of the chain.
     pub(super) async fn update_receipt(&self, has_chain: Option<bool>) -> Result<(), ShipError> {
-        if !self.leadership.all_nodes_read_format_2() {
-            return Ok(());
-        }
-
         let mut writes = self.receipt.lock().await;
         let bucket = self.catalog.bucket();
         let key = PartitionReceipt::key(self.id());

@@ -55,7 +55,7 @@ impl Shipper {
             let encoding = move || Ok(encode_with(&key, versions.as_ref(), |out| put_commands(out, &commands)));
             let object = run_blocking(encoding).await?;
 
-            self.record(&mut work.unrecorded, KnownChains::up_to(segment.name)).await?;
+            self.record(&KnownChains::up_to(segment.name)).await?;
             self.put(segment.name, object).await?;
 
             *chain =
@@ -73,7 +73,7 @@ impl Shipper {
             return Ok(None);
         }
         let versions = self.publish_manifests().await?;
-        Ok(versions.map(|all| all.into_iter().filter(|(tenant, _)| tenants.contains(tenant)).collect()))
+        Ok(Some(versions.into_iter().filter(|(tenant, _)| tenants.contains(tenant)).collect()))
     }
 
     fn next_segment(&self, chain: &Chain, end: u64, caught_up_ms: i64) -> Segment {

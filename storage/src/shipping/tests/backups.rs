@@ -16,7 +16,6 @@ use crate::test_node::{BLOCK_MS, Dump, memory_bucket, tenant};
 /// Returns a leader that has sealed and shipped block 0, and has shipped a sample of block 1.
 async fn leader() -> Leader {
     let leader = Leader::new();
-    leader.leadership.has_format_2.store(true, Ordering::SeqCst);
     leader.node.bucket.force_claim().await;
     leader.append(1);
     leader.ship().await;
@@ -134,8 +133,8 @@ async fn a_chain_from_before_an_upgrade_is_replaced_by_one_that_the_receipt_name
     let leader = Leader::new();
     leader.append(1);
     leader.ship().await;
-    leader.leadership.has_format_2.store(true, Ordering::SeqCst);
-    leader.ship().await;
+    leader.rewrite_in_format_1().await;
+    leader.successor(2, |_| {}).ship().await;
     let without_wal = empty_bucket();
     sync(&leader.node.bucket, &without_wal, "state").await;
     assert_eq!(Vec::from_iter(holes(&without_wal).await.iter().map(|hole| hole.kind)), [HoleKind::ShippedWal]);
@@ -145,19 +144,18 @@ async fn a_chain_from_before_an_upgrade_is_replaced_by_one_that_the_receipt_name
 async fn a_delayed_write_of_a_deposed_leader_does_not_replace_the_receipt_of_its_successor() {
     for key_part in ["state/receipts/", "state/shipped/"] {
         let old = Leader::new();
-        old.leadership.has_format_2.store(true, Ordering::SeqCst);
         old.append(1);
         let pause = old.node.faults.pause_at(key_part);
         let succession = async {
             pause.reached().await;
             // It does not ship, and so deletes the chain that the delayed receipt names.
             let new = old.successor(2, |context| context.interval = None);
-            new.leadership.has_format_2.store(true, Ordering::SeqCst);
             new.ship().await;
             pause.end();
         };
         futures::future::join(Box::pin(old.ship()), Box::pin(succession)).await;
-        assert_eq!((old.keys().await.len(), holes(&old.node.bucket).await), (0, vec![]), "{key_part}");
+        let shipped = old.node.bucket.list("wal-v1").await.unwrap();
+        assert_eq!((shipped.len(), holes(&old.node.bucket).await), (0, vec![]), "{key_part}");
     }
 }
 

@@ -12,6 +12,9 @@ async fn original_and_copy(has_ledger: bool, adjust: impl FnOnce(&mut ShippingCo
     let copy = original.successor(5, adjust);
     original.append(2);
     original.ship().await;
+    if !has_ledger {
+        original.rewrite_in_format_1().await;
+    }
     (original, copy)
 }
 
@@ -61,11 +64,8 @@ async fn a_chain_of_an_earlier_release_is_adopted_and_only_series_that_lack_samp
 }
 
 #[tokio::test]
-async fn a_running_leader_records_its_chain_once_there_is_a_ledger_and_a_known_chain_is_not_replayed() {
-    let (leader, _) = original_and_copy(false, |_| {}).await;
-    assert!(leader.leadership.ledger.get().is_empty());
-    leader.leadership.has_ledger.store(true, Ordering::SeqCst);
-    leader.ship().await;
+async fn a_known_chain_is_not_replayed() {
+    let (leader, _) = original_and_copy(true, |_| {}).await;
     assert_eq!(leader.leadership.replay(ReplayTarget::Group).await.unwrap(), Replayed::default());
     assert_eq!(leader.kinds().await, ["base", "segment"]);
 }

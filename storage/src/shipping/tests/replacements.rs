@@ -31,7 +31,7 @@ async fn catch_up(node: &TestNode, mark: &DeletionMark) {
             _ => node.partition.apply(&command).into(),
         })
     };
-    replay_into(&node.bucket, ReplayTarget::Group, Feature::ReplacedSamples.since(), apply).await.unwrap();
+    replay_into(&node.bucket, ReplayTarget::Group, apply).await.unwrap();
 }
 
 #[tokio::test]

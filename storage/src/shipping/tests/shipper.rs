@@ -65,7 +65,7 @@ async fn an_old_chain_is_replaced_and_deleted() {
 
 #[tokio::test]
 async fn whichever_request_fails_the_reported_state_is_in_the_store() {
-    for (working, takes_effect) in (0..9).flat_map(|working| [(working, false), (working, true)]) {
+    for (working, takes_effect) in (0..24).flat_map(|working| [(working, false), (working, true)]) {
         let leader = Leader::new();
         leader.node.faults.fail_after(working, takes_effect);
         let mut shipped = 0;
@@ -137,19 +137,22 @@ async fn a_new_leader_inherits_the_age() {
 
 #[tokio::test]
 async fn a_deposed_leader_does_not_affect_its_successor_wherever_it_was_paused() {
-    for working in 0..4 {
+    for working in 0.. {
         let first = Leader::new();
         for ts in [0, 1] {
             first.append(ts);
             first.ship().await;
         }
-        // The next step writes a segment, reads a manifest pointer, writes a base and deletes the old chain.
+        // The next step writes a segment, a base and the receipt, and deletes the old chain.
         first.append(2);
         first.clock.advance(CHAIN_AGE_MAX);
         let pause = first.node.faults.pause_after(working);
         let mut step = Box::pin(first.ship());
         tokio::select! {
-            () = &mut step => panic!("the step made fewer than {working} requests"),
+            () = &mut step => {
+                assert!(working > 5, "the step made only {working} requests");
+                break;
+            }
             () = pause.reached() => {}
         }
         first.leadership.is_deposed.store(true, Ordering::SeqCst);
@@ -222,15 +225,10 @@ async fn without_shipping_the_age_is_that_of_the_head_and_old_chains_are_deleted
     first.append(NOW_MS);
     first.ship().await;
 
-    let upgrading = first.successor(2, |_| {});
-    upgrading.leadership.has_old_node.store(true, Ordering::SeqCst);
-    upgrading.ship().await;
-    assert_eq!((upgrading.kinds().await.len(), upgrading.age()), (1, 2 * INTERVAL));
-
-    let off = first.successor(3, |context| context.interval = None);
+    let off = first.successor(2, |context| context.interval = None);
     off.ship().await;
     off.shipper.flush().await;
-    assert_eq!((off.kinds().await.len(), off.age()), (0, 3 * INTERVAL));
+    assert_eq!((off.kinds().await.len(), off.age()), (0, 2 * INTERVAL));
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use futures::TryStreamExt;
 use object_store::ObjectStore;
 use pharos_fs::sim::Sim;
-use pharos_model::{Feature, LabelSet, Matcher, PartitionId, TimeRange};
+use pharos_model::{LabelSet, Matcher, PartitionId, RecordKind, TimeRange};
 use pharos_storage::datafile::FileCache;
 use pharos_storage::manifest::{Catalog, MemoryPointers};
 use pharos_storage::metrics::StorageMetrics;
@@ -22,7 +22,7 @@ use pharos_storage::object::{Bucket, ObjectMetrics};
 use pharos_storage::partition::{self, Partition, PartitionOptions};
 use pharos_storage::restore::Adoption;
 use pharos_storage::select::{PartitionReader, SampleColumns, SelectRequest};
-use pharos_storage::shipping::{Replay, ReplayTarget};
+use pharos_storage::shipping::{DeletionMark, Replay, ReplayTarget};
 use prometheus::Registry;
 
 use super::writes::METRIC;
@@ -104,10 +104,17 @@ impl StoreReader {
             target: ReplayTarget::Restarted { applied: None },
             // The samples that are then missing are the violation.
             skips_damage: true,
-            // Later versions have commands that only a replica applies.
-            protocol: Feature::WalShipping.since(),
         };
-        replay.run(|command| ready(Ok(heads.apply(&command).into()))).await?;
+        let mark = DeletionMark::default();
+        let applying = replay.run(|command| {
+            ready(Ok(match RecordKind::of(&command) {
+                // Only a replica has a ledger, and the replay ignores this response.
+                Some(RecordKind::ChainLedger) => command,
+                Some(RecordKind::DeletionMark) => mark.apply(&command, |deletion| heads.apply(deletion).into()),
+                _ => heads.apply(&command).into(),
+            }))
+        });
+        applying.await?;
 
         let catalog = Arc::new(Catalog::new(partition, bucket.clone(), Arc::new(MemoryPointers::default()), i64::MAX));
         let cache = Arc::new(FileCache::new(CACHE_BYTES, self.file_metrics.clone()));

@@ -97,8 +97,6 @@ impl DataSnapshot<'_> {
         }
 
         let pointers = Arc::new(MemoryPointers::default());
-        // Every release in the cluster must be able to restore the backup.
-        pointers.set_manifest_format(self.catalog.manifest_format());
         let made = Catalog::new(self.catalog.partition(), target.clone(), pointers, i64::MAX);
         Ok(made.begin_change(tenant).await.install(copied, self.owner).await?)
     }

@@ -3,8 +3,7 @@
 use async_trait::async_trait;
 use pharos_cluster::meta::{self, MetaClient, SwapError};
 use pharos_model::{PartitionId, TenantId};
-use pharos_storage::manifest::{ManifestFormat, ManifestPointer, PointerError, PointerStore, SwapOutcome};
-use pharos_watch::Latest;
+use pharos_storage::manifest::{ManifestPointer, PointerError, PointerStore, SwapOutcome};
 
 /// A pointer store on the metadata group. Each pointer is a version and a string with the checksum and the key.
 #[derive(Debug)]
@@ -58,10 +57,6 @@ impl PointerStore for MetaPointers {
 
     fn version_floor(&self, tenant: &TenantId) -> u64 {
         self.0.deletions().version_floor(tenant.as_str())
-    }
-
-    fn manifest_format(&self) -> ManifestFormat {
-        ManifestFormat::of_protocol(self.0.topology().latest().protocol())
     }
 }
 

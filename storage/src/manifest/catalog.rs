@@ -32,7 +32,7 @@ pub use self::missing::MissingManifest;
 use self::orphan_gc::Leadership;
 use self::publish::Published;
 pub use self::publish::newer_version;
-use super::{Freshness, Manifest, ManifestError, ManifestFormat, ManifestPointer, PointerError, PointerStore};
+use super::{Freshness, Manifest, ManifestError, ManifestPointer, PointerError, PointerStore};
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::keys::process_key;
 use crate::object::{Bucket, ObjectError};
@@ -187,11 +187,6 @@ impl Catalog {
 
     pub fn bucket(&self) -> &Bucket {
         &self.bucket
-    }
-
-    /// Returns the format in which new versions are written.
-    pub(crate) fn manifest_format(&self) -> ManifestFormat {
-        self.pointers.manifest_format()
     }
 
     /// Returns the tenants that have a manifest in this partition.

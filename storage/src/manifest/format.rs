@@ -3,16 +3,15 @@
 
 mod v1;
 
-use pharos_model::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{Manifest, ManifestError};
 
 /// A version of the stored form of a manifest.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
 pub enum ManifestFormat {
-    /// The format that every release reads.
+    /// The format before protocol version 7.
     V1 = 1,
     /// Adds the fields `imports` and `lost`.
     #[default]
@@ -23,17 +22,6 @@ pub enum ManifestFormat {
 
 impl ManifestFormat {
     pub const NEWEST: Self = Self::V3;
-
-    /// Returns the newest format that every node of a cluster with this protocol version reads.
-    pub fn of_protocol(protocol: u32) -> Self {
-        if Feature::ExpiryRecords.is_in(protocol) {
-            Self::V3
-        } else if Feature::ManifestFormat2.is_in(protocol) {
-            Self::V2
-        } else {
-            Self::V1
-        }
-    }
 }
 
 impl From<ManifestFormat> for u32 {
@@ -54,10 +42,9 @@ impl TryFrom<u32> for ManifestFormat {
 }
 
 impl Manifest {
-    /// Returns the format to commit this manifest in. Records of expiry need format 3, and exist only if a cluster that
-    /// reads it has written them.
-    pub(super) fn format_within(&self, newest: ManifestFormat) -> ManifestFormat {
-        if self.expired.is_unused() { newest.min(ManifestFormat::V2) } else { ManifestFormat::V3 }
+    /// Returns the format to commit this manifest in. Only records of expiry need format 3.
+    pub(super) fn required_format(&self) -> ManifestFormat {
+        if self.expired.is_unused() { ManifestFormat::V2 } else { ManifestFormat::V3 }
     }
 
     /// Encodes the manifest in the format that it was read in or committed with.

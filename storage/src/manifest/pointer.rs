@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use pharos_model::{PartitionId, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::ManifestFormat;
 use crate::keys::{WriterTerm, owner_of};
 
 /// A reference to one version of a manifest.
@@ -90,21 +89,24 @@ pub trait PointerStore: fmt::Debug + Send + Sync {
         0
     }
 
-    /// Returns the newest format that every reader of these pointers understands.
-    fn manifest_format(&self) -> ManifestFormat;
+    /// Returns whether commits record what they remove, which releases before protocol version 10 did not.
+    #[cfg(test)]
+    fn records_removals(&self) -> bool;
 }
 
 /// A pointer store in the memory of one process.
 #[derive(Debug, Default)]
 pub struct MemoryPointers {
     pointers: Mutex<BTreeMap<(PartitionId, TenantId), ManifestPointer>>,
-    format: Mutex<ManifestFormat>,
+    #[cfg(test)]
+    records_removals: Mutex<bool>,
 }
 
+#[cfg(test)]
 impl MemoryPointers {
-    /// Sets the format of the manifests that are committed from now on. The default is format 2.
-    pub(crate) fn set_manifest_format(&self, format: ManifestFormat) {
-        *self.format.lock() = format;
+    /// Sets [`PointerStore::records_removals`], which is false by default.
+    pub(crate) fn set_records_removals(&self, records: bool) {
+        *self.records_removals.lock() = records;
     }
 }
 
@@ -141,7 +143,8 @@ impl PointerStore for MemoryPointers {
         Ok(SwapOutcome::Done)
     }
 
-    fn manifest_format(&self) -> ManifestFormat {
-        *self.format.lock()
+    #[cfg(test)]
+    fn records_removals(&self) -> bool {
+        *self.records_removals.lock()
     }
 }

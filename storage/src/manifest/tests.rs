@@ -163,8 +163,8 @@ impl PointerStore for Overtaken {
         self.inner.compare_and_swap(tenant, partition, expected, next).await
     }
 
-    fn manifest_format(&self) -> ManifestFormat {
-        self.inner.manifest_format()
+    fn records_removals(&self) -> bool {
+        self.inner.records_removals()
     }
 }
 

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use pharos_model::{PartitionId, TenantId};
 use tokio::sync::Notify;
 
-use crate::manifest::{ManifestFormat, ManifestPointer, PointerError, PointerStore, SwapOutcome};
+use crate::manifest::{ManifestPointer, PointerError, PointerStore, SwapOutcome};
 use crate::seal::{HeadLog, HeadLogError};
 
 /// The fault schedule, shared by all components that fail together.
@@ -303,8 +303,8 @@ impl PointerStore for FaultyPointers {
         if verdict == Verdict::WorksUnseen { Err(injected()) } else { Ok(done) }
     }
 
-    fn manifest_format(&self) -> ManifestFormat {
-        self.inner.manifest_format()
+    fn records_removals(&self) -> bool {
+        self.inner.records_removals()
     }
 }
 

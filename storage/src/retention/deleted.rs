@@ -33,13 +33,13 @@ impl PastDeletions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::{Edit, ManifestFormat};
+    use crate::manifest::Edit;
     use crate::test_node::{TestNode, owner, tenant};
 
     const NOW_MS: i64 = 1_000;
 
-    async fn commit(node: &TestNode, protocol: u32, edit: Edit, now_ms: i64) {
-        node.pointers.set_manifest_format(ManifestFormat::of_protocol(protocol));
+    async fn commit(node: &TestNode, is_recorded: bool, edit: Edit, now_ms: i64) {
+        node.pointers.set_records_removals(is_recorded);
         node.catalog.begin_change(&tenant()).await.commit(&edit, owner(1), now_ms).await.unwrap();
     }
 
@@ -54,7 +54,7 @@ mod tests {
     #[tokio::test]
     async fn a_deletion_is_remembered_without_its_tombstone_and_does_not_reach_into_the_future() {
         let node = TestNode::new();
-        commit(&node, 10, deletion("a", 5, i64::MAX), NOW_MS).await;
+        commit(&node, true, deletion("a", 5, i64::MAX), NOW_MS).await;
         let manifest = node.manifest().await;
         assert_eq!((manifest.tombstones.len(), manifest.unrecorded_until_ms(NOW_MS)), (0, None));
         assert_eq!(deleted(&node, "a").await, [TimeRange::new(5, NOW_MS)]);
@@ -65,7 +65,7 @@ mod tests {
     async fn the_records_of_many_deletions_are_bounded_and_understate_nothing() {
         let node = TestNode::new();
         for at in 0..50 {
-            commit(&node, 10, deletion(&format!("m{at}"), at, at), NOW_MS).await;
+            commit(&node, true, deletion(&format!("m{at}"), at, at), NOW_MS).await;
         }
         assert_eq!(node.manifest().await.expired().deletions.len(), 32);
         for at in 0..50 {
@@ -76,11 +76,11 @@ mod tests {
     #[tokio::test]
     async fn anything_may_have_been_removed_until_the_last_change_by_an_earlier_release() {
         let node = TestNode::new();
-        commit(&node, 9, Edit::Fence, 10).await;
-        commit(&node, 9, deletion("a", 0, 5), 20).await;
+        commit(&node, false, Edit::Fence, 10).await;
+        commit(&node, false, deletion("a", 0, 5), 20).await;
         for now_ms in [30, 40, 50] {
             assert_eq!(node.manifest().await.unrecorded_until_ms(now_ms), Some(20));
-            commit(&node, 10, Edit::Fence, now_ms).await;
+            commit(&node, true, Edit::Fence, now_ms).await;
         }
     }
 }

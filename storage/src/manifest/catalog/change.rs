@@ -15,9 +15,7 @@ use tokio::sync::OwnedMutexGuard;
 use super::publish::newer_version;
 use super::{Catalog, CommitError};
 use crate::keys::{copy_key, folder, manifest_key, pointer_key};
-use crate::manifest::{
-    Edit, Manifest, ManifestFormat, ManifestPointer, PointerError, Retired, SwapOutcome, WriterTerm,
-};
+use crate::manifest::{Edit, Manifest, ManifestPointer, PointerError, Retired, SwapOutcome, WriterTerm};
 use crate::object::ObjectError;
 
 /// Number of conflicts after which a commit fails, on the assumption that another node leads the partition.
@@ -68,9 +66,12 @@ impl<'a> Change<'a> {
                 return Err(ObjectError::Unverified { key: folder(tenant, partition) }.into());
             }
 
-            if catalog.manifest_format() >= ManifestFormat::V3 {
-                next.expired.record(&current, edit, now_ms);
+            next.expired.record(&current, edit, now_ms);
+            #[cfg(test)]
+            if !catalog.pointers.records_removals() {
+                next.expired.clone_from(&current.expired);
             }
+
             next.leader = Some(owner);
             let before = pointer
                 .map(|pointer| [copy_key(&pointer.key), pointer.key, pointer_key(tenant, partition, pointer.version)]);
@@ -130,7 +131,7 @@ impl<'a> Change<'a> {
         next.version = next.version.max(self.version_floor + 1);
         catalog.bucket.ensure_owned().await?;
 
-        next.format = next.format_within(catalog.manifest_format());
+        next.format = next.required_format();
         let bytes = Bytes::from(next.encode());
         let checksum = crc32fast::hash(&bytes);
         let key = manifest_key(tenant, catalog.partition, next.version, checksum, owner);

@@ -83,25 +83,17 @@ async fn catalog_with(bytes: &[u8]) -> (Catalog, Arc<MemoryPointers>, ManifestPo
 }
 
 #[tokio::test]
-async fn a_commit_migrates_a_manifest_only_from_protocol_version_7() {
+async fn a_commit_migrates_a_manifest_of_format_1() {
     let (catalog, pointers, _) = catalog_with(IMPORTED_AND_LOST).await;
+    pointers.set_records_removals(true);
     let tenant = TenantId::anonymous();
-    let commit = async |protocol| -> Value {
-        pointers.set_manifest_format(ManifestFormat::of_protocol(protocol));
-        catalog.begin_change(&tenant).await.commit(&Edit::Fence, owner(2), 0).await.unwrap();
-        let key = catalog.pointer(&tenant).await.unwrap().unwrap().key;
-        serde_json::from_slice(&catalog.bucket().get(&key).await.unwrap()).unwrap()
-    };
+    catalog.begin_change(&tenant).await.commit(&Edit::Fence, owner(2), 0).await.unwrap();
+
+    let key = catalog.pointer(&tenant).await.unwrap().unwrap().key;
+    let new: Value = serde_json::from_slice(&catalog.bucket().get(&key).await.unwrap()).unwrap();
     let released: Value = serde_json::from_slice(IMPORTED_AND_LOST).unwrap();
-    let fields = |manifest: &Value| manifest.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
     let retired = |manifest: &Value| manifest["retired"].as_array().unwrap().clone();
-
-    let old = commit(6).await;
-    assert_eq!((&old["format"], fields(&old)), (&json!(1), fields(&released)));
-    assert!(retired(&old).starts_with(&retired(&released)), "{old}");
-
-    let new = commit(7).await;
-    assert_eq!(new["format"], 2);
+    assert_eq!(new["format"], 3);
     assert_eq!(new["imports"], json!({BLOCK: {"until_ms": POSITION.until_ms, "series": 0}}));
     assert_eq!(new["lost"], json!([{"min_ts": LOST.min_ts, "max_ts": LOST.max_ts, "samples": 683}]));
     assert!(retired(&new).starts_with(&retired(&released)[2..]), "{new}");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::manifest::{Edit, ManifestFormat};
+use crate::manifest::Edit;
 use crate::read::{Aggregate, Downsampling, SampleColumns, SelectRequest};
 use crate::record::{NewValue, ReplaceCommand, ReplacedSeries};
 use crate::replacement::Replacer;
@@ -14,7 +14,7 @@ const TWIN: WriterTerm = WriterTerm { term: OLD.term + 1, ..OLD };
 
 async fn twin_of(original: &TestNode) -> TestNode {
     let twin = original.successor();
-    twin.pointers.set_manifest_format(ManifestFormat::V3);
+    twin.pointers.set_records_removals(true);
     assert!(adopt(&twin, 0).await.unwrap());
     twin
 }

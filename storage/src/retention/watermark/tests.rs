@@ -2,16 +2,16 @@ use std::sync::Arc;
 
 use super::*;
 use crate::compact::{Compactor, LeftOut};
-use crate::manifest::{Edit, ManifestFormat};
+use crate::manifest::Edit;
 use crate::retention::{ExpiryContext, READS_MAX, SeriesExpiry};
 use crate::test_node::{BLOCK_MS, TestNode, labels, owner, tenant};
 
 const STEP_MS: i64 = 10_000;
 
-/// Returns a node of this protocol version with three sealed blocks of the metrics.
-async fn filled(protocol: u32, names: &[&str]) -> TestNode {
+/// Returns a node with three sealed blocks of the metrics. Unless it `records` expiries, it is of an earlier release.
+async fn filled(records: bool, names: &[&str]) -> TestNode {
     let node = TestNode::new();
-    node.pointers.set_manifest_format(ManifestFormat::of_protocol(protocol));
+    node.pointers.set_records_removals(records);
     for ts in (0..4 * BLOCK_MS).step_by(STEP_MS as usize) {
         names.iter().for_each(|name| node.append(&labels(&[("__name__", name)]), ts, 1.0));
     }
@@ -33,27 +33,25 @@ fn cutoff(keep_ms: i64) -> SeriesCutoff {
 }
 
 #[tokio::test]
-async fn an_expiry_is_remembered_after_the_retention_is_raised_but_only_from_protocol_version_10() {
-    for (protocol, expected) in [(9, None), (10, Some(BLOCK_MS - STEP_MS))] {
-        let mut node = filled(protocol, &["bills"]).await;
-        assert_eq!(watermarks(&node).await, [None; 2]);
-        for time_ms in [Some(2 * BLOCK_MS), None] {
-            node.retention.time_ms = time_ms;
-            node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
-            node.restart();
-            assert_eq!(watermarks(&node).await, [expected; 2]);
-        }
-
-        let manifest = node.manifest().await;
-        assert_eq!((manifest.files.len(), manifest.knows_all_expiries()), (2, protocol == 10));
-        assert_eq!(manifest.encode().starts_with(br#"{"format":2,"#), protocol == 9);
+async fn an_expiry_is_remembered_after_the_retention_is_raised() {
+    let mut node = filled(true, &["bills"]).await;
+    assert_eq!(watermarks(&node).await, [None; 2]);
+    for time_ms in [Some(2 * BLOCK_MS), None] {
+        node.retention.time_ms = time_ms;
+        node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+        node.restart();
+        assert_eq!(watermarks(&node).await, [Some(BLOCK_MS - STEP_MS); 2]);
     }
+
+    let manifest = node.manifest().await;
+    assert_eq!((manifest.files.len(), manifest.knows_all_expiries()), (2, true));
+    assert!(manifest.encode().starts_with(br#"{"format":3,"#));
 }
 
 #[tokio::test]
 async fn a_manifest_of_an_earlier_release_records_later_expiries_and_stays_incomplete() {
-    let mut node = filled(9, &["bills"]).await;
-    node.pointers.set_manifest_format(ManifestFormat::of_protocol(10));
+    let mut node = filled(false, &["bills"]).await;
+    node.pointers.set_records_removals(true);
     node.retention.time_ms = Some(2 * BLOCK_MS);
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     assert_eq!(watermarks(&node).await, [Some(BLOCK_MS - STEP_MS); 2]);
@@ -62,7 +60,7 @@ async fn a_manifest_of_an_earlier_release_records_later_expiries_and_stays_incom
 
 #[tokio::test]
 async fn files_that_expire_by_a_rule_raise_only_the_watermark_of_its_series() {
-    let node = filled(10, &["debug"]).await;
+    let node = filled(true, &["debug"]).await;
     let context = ExpiryContext {
         catalog: node.catalog.clone(),
         cache: node.cache.clone(),
@@ -76,7 +74,7 @@ async fn files_that_expire_by_a_rule_raise_only_the_watermark_of_its_series() {
 
 #[tokio::test]
 async fn series_that_a_compaction_leaves_out_raise_their_watermark() {
-    let node = filled(10, &["bills", "debug"]).await;
+    let node = filled(true, &["bills", "debug"]).await;
     let retention = Some(LeftOut { cutoff: cutoff(2 * BLOCK_MS), rewrite: Vec::new() });
     Compactor { retention, ..node.compactor() }.run(&tenant(), owner(1), 12 * BLOCK_MS).await.unwrap().unwrap();
     assert_eq!(watermarks(&node).await, [Some(2 * BLOCK_MS), None]);
@@ -84,7 +82,7 @@ async fn series_that_a_compaction_leaves_out_raise_their_watermark() {
 
 #[tokio::test]
 async fn the_records_of_many_rules_are_bounded_and_understate_nothing() {
-    let node = filled(10, &["debug"]).await;
+    let node = filled(true, &["debug"]).await;
     for keep_ms in BLOCK_MS..BLOCK_MS + 20 {
         let file = node.manifest().await.files[0].clone();
         let edit = Edit::Replace {

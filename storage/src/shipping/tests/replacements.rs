@@ -1,7 +1,7 @@
 //! Tests of a replay into a replica that may have missed a replacement.
 
 use super::*;
-use crate::manifest::{Edit, ManifestFormat};
+use crate::manifest::Edit;
 use crate::record::{AppendLimits, AppendRecordBuilder, NewValue, ReplaceCommand, ReplacedSeries};
 use crate::test_node::{BLOCK_MS, tenant};
 
@@ -71,7 +71,7 @@ async fn a_replica_that_has_a_removal_keeps_the_sample_that_was_written_afterwar
 #[tokio::test]
 async fn a_record_is_deleted_once_all_data_of_its_time_has_expired() {
     let leader = Leader::new();
-    leader.node.pointers.set_manifest_format(ManifestFormat::V3);
+    leader.node.pointers.set_records_removals(true);
     [10, BLOCK_MS + 50_000].into_iter().for_each(|ts| leader.append(ts));
     replace(&leader, 10, float(1.0), 1).await;
     assert_eq!(leader.node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 1);

@@ -41,8 +41,7 @@ impl Deletion<'_> {
         now_ms: TimestampMs,
     ) -> Result<(), DeleteError> {
         let Self { tenant, matchers, range } = *self;
-        let encode = if log.can_remove_series() { record::delete_and_remove_series } else { record::delete_series };
-        let command = encode(tenant, matchers, range)?;
+        let command = record::delete_and_remove_series(tenant, matchers, range)?;
 
         let catalog = reader.catalog();
         let change = catalog.begin_change(tenant).await;

@@ -7,9 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node::RaftNode;
-use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
-use pharos_model::{Feature, Layout, Matcher, NodeId, PartitionId, TenantId, TimeRange};
+use pharos_model::{Layout, Matcher, NodeId, PartitionId, TenantId, TimeRange};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peer_request;
 use pharos_replica::peers::Handlers;
@@ -17,7 +16,7 @@ use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_rpc::peers::CallError;
 use pharos_storage::deletion::{DeleteError, Deletion};
 use pharos_storage::manifest::MatcherText;
-use pharos_storage::seal::{HeadLog, HeadLogError};
+use pharos_storage::seal::HeadLogError;
 use pharos_storage::shipping::{Applied, DeletionMark, LogPosition, record_deletion};
 use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
@@ -64,7 +63,6 @@ impl Admin {
         matchers: &[Matcher],
         range: TimeRange,
     ) -> Result<(), DeleteError> {
-        tenant_ids::check(tenant, self.local.cluster.protocol()).map_err(HeadLogError)?;
         let meta = self.local.cluster.meta();
         meta.refresh_layouts().await.map_err(|error| HeadLogError(with_causes(&error)))?;
         let layout = meta.layouts_of(tenant).map_or(Layout::all(self.local.cluster.partitions()), |it| it.newest());
@@ -140,7 +138,7 @@ async fn run(
     }
 
     // A recovery may start from a replica that has missed the deletion, whether or not the WAL is shipped.
-    let Some(extent) = reader.partition().extent(deletion.tenant).filter(|_| log.can_remove_series()) else {
+    let Some(extent) = reader.partition().extent(deletion.tenant) else {
         return Some(Ok(()));
     };
     Some(match raise_mark(&local.cluster, partition, now_ms).await {
@@ -153,9 +151,6 @@ async fn run(
 
 /// Raises the partition's deletion mark, and returns the time under which to record the deletion.
 async fn raise_mark(cluster: &RaftNode, partition: PartitionId, now_ms: i64) -> Result<i64, HeadLogError> {
-    if !cluster.supports(Feature::DeletionMarks) {
-        return Ok(now_ms);
-    }
     let mark = propose_mark(cluster, partition, DeletionMark::raise(now_ms)).await?;
     mark.ok_or_else(|| HeadLogError("the deletion mark was not raised".to_owned()))
 }

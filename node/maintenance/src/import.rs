@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
-use pharos_model::{Era, Feature, Layout, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Era, Layout, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::{Empty, Handlers, client};
 use pharos_replica::{empty_message, file_sizes, peer_request};
@@ -26,12 +25,6 @@ use crate::import_part::{PART_BYTES_MAX, Part, PartError, PartHeader, ResumePosi
 const LEADER_MAX: Duration = Duration::from_secs(10);
 /// Timeout for another node to import a part.
 const UPLOAD_MAX: Duration = Duration::from_secs(300);
-/// Timeout for probing whether a node supports imports.
-const PROBE_MAX: Duration = Duration::from_secs(5);
-
-/// The reason why a cluster before [`Feature::DownsampledImports`] refuses a downsampled block.
-pub const DOWNSAMPLED_UNSUPPORTED: &str =
-    "the cluster has nodes of a release that cannot import downsampled blocks: upgrade all nodes, then import again";
 
 /// The import progress of a block, and the time from which its samples would be retained.
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,7 +39,7 @@ pub struct ImportState {
     pub kept_from: KeptFrom,
     /// A description of the retention.
     pub retention: String,
-    /// The protocol version in effect. Releases before version 9 omit it.
+    /// The protocol version in effect, without which `pharos import` of release 0.3.0 leaves samples out.
     #[serde(default)]
     protocol: u32,
     /// The partitions of the tenant, unless it uses all.
@@ -72,10 +65,6 @@ pub struct KeptFrom {
 }
 
 impl ImportState {
-    pub fn supports(&self, feature: Feature) -> bool {
-        feature.is_in(self.protocol)
-    }
-
     /// Returns the layouts of the tenant, or `None` if the state is invalid.
     pub fn layouts(&self, tenant: &TenantId) -> Option<Layouts> {
         let count = u16::try_from(self.positions.len()).ok()?;
@@ -103,7 +92,7 @@ struct ImportRequest {
 }
 peer_request!(ImportRequest: Upload(Import) -> ImportResponse);
 
-/// A request that only releases without imports reject.
+/// Nodes of release 0.3.0 send this before an import, and refuse the import unless every peer responds.
 struct ImportProbe;
 empty_message!(ImportProbe);
 peer_request!(ImportProbe: Call(Import) -> Empty);
@@ -134,7 +123,6 @@ impl Admin {
         bytes: u64,
     ) -> BoxFuture<'a, Result<ImportState, ImportRefused>> {
         Box::pin(async move {
-            self.check_others_know_imports().await?;
             let layouts = self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
             let shard = layouts.newest().shard().map(<[u16]>::to_vec);
             let later = layouts.schedule().later();
@@ -154,30 +142,6 @@ impl Admin {
             let protocol = self.local.cluster.protocol();
             Ok(ImportState { positions, progress, kept_from, retention, protocol, shard, schedule })
         })
-    }
-
-    /// Checks that all live peers support imports. Older releases would keep serving cached results that lack the
-    /// imported data.
-    async fn check_others_know_imports(&self) -> Result<(), ImportRefused> {
-        let topology = self.local.cluster.meta().topology().latest();
-        let others = topology
-            .current_members()
-            .map(|member| member.spec.id)
-            .filter(|node| *node != self.local.cluster.node_id());
-
-        for node in self.local.locator.liveness.filter_alive(others) {
-            match client::call(&**self.local.locator.peers(), node, &ImportProbe, PROBE_MAX).await {
-                Ok(_) => {}
-                Err(CallError::Rejected { .. }) => {
-                    let reason = format!(
-                        "node {node} runs a release that does not support imports: upgrade all nodes, then import"
-                    );
-                    return Err(ImportRefused { reason, is_temporary: false });
-                }
-                Err(error) => return Err(temporary(error.to_string())),
-            }
-        }
-        Ok(())
     }
 
     /// Returns the times from which samples are retained. Retention would delete older samples at its next check, or as
@@ -225,13 +189,7 @@ impl Admin {
     /// Imports a part. Returns its number of samples, or 0 if it had already been imported.
     pub fn import<'a>(&'a self, tenant: &'a TenantId, part: Bytes) -> BoxFuture<'a, Result<u64, ImportRefused>> {
         Box::pin(async move {
-            tenant_ids::check(tenant, self.local.cluster.protocol())
-                .map_err(|reason| ImportRefused { reason, is_temporary: false })?;
-            let PartHeader { partition, resolution_ms, .. } =
-                Part::header(&part).map_err(|error| unreadable(&error))?;
-            if resolution_ms > 0 && !self.local.cluster.supports(Feature::DownsampledImports) {
-                return Err(ImportRefused { reason: DOWNSAMPLED_UNSUPPORTED.to_owned(), is_temporary: false });
-            }
+            let PartHeader { partition, .. } = Part::header(&part).map_err(|error| unreadable(&error))?;
 
             let request = ImportRequest { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
             let request = &request;
@@ -332,8 +290,8 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
     }
 }
 
-/// Responds to probes for import support. This must happen before the node accepts connections, because a peer takes a
-/// rejection for an older release.
+/// Responds to the probes of release 0.3.0. This must happen before the node accepts connections, because such a peer
+/// takes a rejection for a release without imports.
 pub fn serve_probes(handlers: &Handlers) {
     handlers.serve_call(&(), |(), ImportProbe| async { Ok(Empty) });
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use pharos_cluster::quorum::QUORUM_SILENCE_MAX;
-use pharos_model::{Clock, Feature, NodeId};
+use pharos_model::{Clock, NodeId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::backup::{Knock, KnockResponse, NodeKnock, Standing};
 use pharos_storage::object::{Bucket, ObjectError};
@@ -113,8 +113,7 @@ fn may_be_missed(local: &LocalPartitions, round: u64) -> bool {
     let is_silent = |node| node != locator.own && !locator.peers().is_reachable(node, QUORUM_SILENCE_MAX);
     let misses_peer = topology.storage_members().any(|member| is_silent(member.spec.id));
     let has_removed_members = topology.current_members().count() < topology.members.len();
-    local.cluster.supports(Feature::EmergencyEvaluation)
-        && (misses_peer || has_removed_members && round.is_multiple_of(ROUNDS_FOR_REMOVED_MEMBERS))
+    misses_peer || has_removed_members && round.is_multiple_of(ROUNDS_FOR_REMOVED_MEMBERS)
 }
 
 async fn has_all_leaders(local: &LocalPartitions) -> bool {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use pharos_cluster::member::Phase;
+use pharos_model::PartitionId;
 use pharos_model::causes::with_causes;
-use pharos_model::{Feature, PartitionId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::shipping::{Misplaced, ReplayError};
 use tokio::sync::watch;
@@ -19,10 +19,6 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Searches all replicas of this node. It must end before the node seals anything, so it waits for their quorums.
 pub async fn move_misplaced_samples(local: &LocalPartitions, phase: &watch::Sender<Phase>) -> Result<(), RestoreError> {
-    if !local.cluster.supports(Feature::Layouts) {
-        return Ok(());
-    }
-
     let phase_before = phase.send_replace(Phase::CatchingUp { reason: None });
     for partition in local.partitions() {
         // The replica may be moved to another node meanwhile.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::causes::with_causes;
-use pharos_model::{Feature, Layouts, NodeId, PartitionId, TenantId};
+use pharos_model::{Layouts, NodeId, PartitionId, TenantId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peer_request;
 use pharos_replica::peers::Handlers;
@@ -75,13 +75,7 @@ impl Admin {
         series: Vec<ReplacedSeries>,
     ) -> BoxFuture<'a, Result<(), ReplaceFailure>> {
         Box::pin(async move {
-            let cluster = &self.local.cluster;
-            if !cluster.supports(Feature::ReplacedSamples) {
-                return Err(ReplaceFailure::Refused(
-                    "samples can be replaced only after all nodes are upgraded".to_owned(),
-                ));
-            }
-            let meta = cluster.meta();
+            let meta = self.local.cluster.meta();
             meta.refresh_layouts().await.map_err(unavailable)?;
             let layouts = meta.layouts_of(tenant).unwrap_or_else(|| meta.schedule().of_wide_tenant(tenant));
 

@@ -18,7 +18,7 @@ use pharos_cluster::meta::{Documents, EraChange, MetaError, NextEra, RegistrySta
 use pharos_cluster::node::RaftNode;
 use pharos_config::{ByteSize, PromDuration};
 use pharos_model::causes::with_causes;
-use pharos_model::{Clock, Era, Feature, metrics};
+use pharos_model::{Clock, Era, metrics};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::off_thread;
 use pharos_storage::object::Bucket;
@@ -111,7 +111,7 @@ impl StateBackup {
                     pharos_tick::tick(CHECK_INTERVAL).await;
                     let current = self.local_contents();
                     // A cluster that had the store for a while has replaced the receipt.
-                    let wanted_receipt = self.cluster.supports(Feature::ShippedWalFormat2).then(|| bucket.takeovers());
+                    let wanted_receipt = Some(bucket.takeovers());
 
                     if !self.cluster.meta_group().status().is_leader {
                         saved = None;
@@ -190,9 +190,7 @@ impl StateBackup {
         let left_out = state.left_out();
         let partitions = state.partitions_of_all_eras();
         objects.add(&off_thread(move || state.encode()).await).await?;
-        if self.cluster.supports(Feature::ShippedWalFormat2) {
-            Box::pin(StoreReceipt::update(bucket, partitions)).await?;
-        }
+        Box::pin(StoreReceipt::update(bucket, partitions)).await?;
 
         if left_out.len() as i64 > self.left_out.get() {
             warn!(

@@ -19,7 +19,7 @@ use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::node as cluster;
 use pharos_model::supervisor::Need;
-use pharos_model::{Clock, Feature, PartitionId, TenantId, TimestampMs};
+use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
 use pharos_replica::config::Downsampling;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::tasks::Tasks;
@@ -198,10 +198,6 @@ impl HeadLog for RaftHeadLog {
         let sending = SendOptions { linger: Duration::ZERO, timeout: COMMAND_MAX, repeat: OnUnknownOutcome::Retry };
         let proposed = self.0.propose(partition, fence::exempt(command), sending).await;
         proposed.map(drop).map_err(|error| HeadLogError(error.to_string()))
-    }
-
-    fn can_remove_series(&self) -> bool {
-        self.0.supports(Feature::SeriesRemoval)
     }
 }
 

@@ -47,7 +47,7 @@ impl Compactor {
         let mut files = stream::iter(identities).map(open).buffered((AHEAD_ROWS_MAX / rows_max).max(1) as usize);
 
         let mut charge = self.memory.charge(0);
-        let mut footprint = Footprint::new(limits, self.rule.may_shard && planned.files[0].resolution_ms == 0);
+        let mut footprint = Footprint::new(limits, planned.files[0].resolution_ms == 0);
         let required = inputs_min(planned);
         let overlapping = overlapping_groups(planned.files)[0].len();
         let mut shard_bytes = None;

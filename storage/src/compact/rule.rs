@@ -29,8 +29,6 @@ pub struct MergeRule {
     pub shortens_first_level: bool,
     /// Files that end at or before this time are downsampled without waiting for the other files of their window.
     pub overdue_until_ms: TimestampMs,
-    /// Whether an output that is too large for the limits is divided into shards. Otherwise its job is stalled.
-    pub may_shard: bool,
     pub limits: MergeLimits,
 }
 
@@ -73,7 +71,6 @@ impl MergeRule {
             space_bytes_max: u64::MAX,
             shortens_first_level: false,
             overdue_until_ms: TimestampMs::MIN,
-            may_shard: true,
             limits: MergeLimits::LARGEST,
         }
     }

@@ -12,9 +12,4 @@ use super::HeadLogError;
 pub trait HeadLog: std::fmt::Debug + Send + Sync {
     /// Proposes one command from [`crate::record`] and waits until this replica has applied it.
     async fn propose(&self, partition: PartitionId, command: Bytes) -> Result<(), HeadLogError>;
-
-    /// Returns whether every replica can apply [`crate::record::delete_and_remove_series`].
-    fn can_remove_series(&self) -> bool {
-        true
-    }
 }

@@ -22,8 +22,8 @@ pub(crate) enum Occasion<'a> {
     /// The cluster is new, and goes on only while the store has this claim. A partition whose replay fails is added to
     /// `unfinished`.
     Restore { claim: &'a Claim, unfinished: &'a mut BTreeSet<PartitionId> },
-    /// The disks may be older than the store. With `may_skip`, current manifests end the sequence after the eras.
-    CatchUp { may_skip: bool },
+    /// The disks may be older than the store.
+    CatchUp,
 }
 
 impl Adopter {
@@ -34,11 +34,8 @@ impl Adopter {
         self.create_partitions().await?;
 
         let mut outdated = Vec::new();
-        if let Occasion::CatchUp { may_skip } = occasion {
+        if matches!(occasion, Occasion::CatchUp) {
             outdated = self.confirm(self.find_outdated().await?).await?;
-            if may_skip && outdated.is_empty() {
-                return Ok(0);
-            }
             info!(manifests = outdated.len(), "taking over data that is newer in the object store than on disk");
         }
 
@@ -47,7 +44,7 @@ impl Adopter {
 
         let target = match occasion {
             Occasion::Restore { .. } => ReplayTarget::NewGroup,
-            Occasion::CatchUp { .. } => ReplayTarget::Group,
+            Occasion::CatchUp => ReplayTarget::Group,
         };
         // One at a time, so that only one partition is in memory twice.
         for partition in self.partitions() {
@@ -63,7 +60,7 @@ impl Adopter {
         self.check_occasion(&occasion).await?;
         match occasion {
             Occasion::Restore { .. } => self.adopt_missing().await,
-            Occasion::CatchUp { .. } => {
+            Occasion::CatchUp => {
                 let adopted = self.adopt_outdated(outdated).await?;
                 self.adopt_forked().await?;
                 Ok(adopted)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pharos_cluster::placement::REPLICATION_FACTOR_MAX;
 use pharos_model::causes::with_causes;
-use pharos_model::{Era, Feature, SpreadTarget, TenantId};
+use pharos_model::{Era, SpreadTarget, TenantId};
 use pharos_replica::off_thread;
 use pharos_watch::Latest;
 use tracing::{info, warn};
@@ -43,12 +43,11 @@ impl Eras {
 
     /// Searches the partitions that this node leads.
     async fn find_huge_targets(&self, series_min: usize) -> Vec<Reshape> {
-        let cluster = &self.local.cluster;
         let meta = self.local.cluster.meta();
         let topology = meta.topology().latest();
         // While every node holds every partition, spreading saves nothing.
         let is_useful = topology.active().count() > REPLICATION_FACTOR_MAX;
-        if !is_useful || topology.next_era.is_some() || !cluster.supports(Feature::Layouts) {
+        if !is_useful || topology.next_era.is_some() {
             return Vec::new();
         }
         let led = self.local.led_partitions();

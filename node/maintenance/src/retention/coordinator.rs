@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use pharos_cluster::meta::{DocumentError, Documents, MetaError, RETENTION_RECORD_DOCUMENT};
 use pharos_model::causes::with_causes;
 use pharos_model::clock::Certainty;
-use pharos_model::{Clock, Feature, TimestampMs};
+use pharos_model::{Clock, TimestampMs};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::file_sizes;
 use pharos_replica::local_partitions::LocalPartitions;
@@ -174,8 +174,7 @@ impl RetentionCoordinator {
         if let Some(declaration) = declaration.filter(|_| facts.members.contains(&cluster.node_id())) {
             record.declare(cluster.node_id(), declaration);
         }
-        // A leader of an older release decides nothing, so until all are upgraded, every upgraded member does.
-        if cluster.meta_group().status().is_leader || !facts.do_all_declare { record.reconcile(facts) } else { None }
+        if cluster.meta_group().status().is_leader { record.reconcile(facts) } else { None }
     }
 
     async fn answer(&self, question: Question) -> Result<(), RetentionError> {
@@ -238,7 +237,6 @@ impl RetentionCoordinator {
             members: topology.storage_members().map(|member| member.spec.id).collect(),
             rules: RulesDigest::of(current_rules(documents)),
             omits_rule: self.retention.omits_rule(),
-            do_all_declare: self.local.cluster.supports(Feature::RetentionRecord),
             is_suspended: !awaited_documents(documents).is_empty(),
             now_ms,
             // The settled time follows the first minutes of a large jump, which must not shorten a notice.

@@ -17,7 +17,7 @@ use super::policy::{Limits, Policy, RulesDigest};
 const FORMAT: u32 = 1;
 /// After an announcement has ended, leaders may delete a large excess over the retention size for this long.
 const APPROVAL_MS: i64 = 3_600_000;
-/// The impact of an announced or deferred change is measured again after this time.
+/// The impact of an announced change is measured again after this time.
 const IMPACT_AGE_MS_MAX: i64 = 3_600_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -35,9 +35,6 @@ pub(super) struct Record {
     pub is_new: bool,
     pub announced: Option<Announcement>,
     pub approved_until_ms: TimestampMs,
-    /// When a change was last found to delete nothing, but had to wait for a member that may keep more.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    deferred_ms: Option<TimestampMs>,
 }
 
 /// What a member asks for. It counts until the member is removed.
@@ -67,8 +64,6 @@ pub(super) struct Facts {
     pub rules: RulesDigest,
     /// Whether that version lacks a rule that is in force. A deletion then waits for a confirmation.
     pub omits_rule: bool,
-    /// Whether all members run a release that declares its settings.
-    pub do_all_declare: bool,
     /// Whether documents that may set the retention are missing since a restore.
     pub is_suspended: bool,
     pub now_ms: TimestampMs,
@@ -164,7 +159,6 @@ impl Record {
         }
 
         self.announced.take_if(|announced| announced.policy != wanted);
-        let is_deferred = self.deferred_ms.is_some_and(|deferred_ms| facts.now_ms < deferred_ms + IMPACT_AGE_MS_MAX);
         match &self.announced {
             // A notice that began while the clock is behind would be over as soon as the clock is corrected.
             _ if facts.is_clock_disputed => None,
@@ -174,27 +168,23 @@ impl Record {
             }
             Some(announced) if facts.now_ms < announced.measured_ms + IMPACT_AGE_MS_MAX => None,
             // A member that has just started may ask for more.
-            _ if (facts.do_all_declare || is_deferred) && self.undeclared(&facts.members).next().is_some() => None,
+            _ if self.undeclared(&facts.members).next().is_some() => None,
             _ => Some(self.question(wanted)),
         }
     }
 
-    /// Applies, announces or defers the change that `question` was about.
+    /// Applies or announces the change that `question` was about.
     pub(super) fn decide(&mut self, question: Question, impact: Impact, facts: &Facts) {
         // A restore with other limits is probably an accident, even if no sample is old enough yet.
         let is_suspect =
             self.is_restored && self.in_force.as_ref().is_some_and(|it| it.limits != question.wanted.limits);
         let policy = question.wanted;
         let now_ms = facts.now_ms;
-        self.deferred_ms = None;
         if let Some(announced) = &mut self.announced {
             (announced.impact, announced.measured_ms) = (impact, now_ms);
         } else if !impact.is_empty() || is_suspect || self.held_back(now_ms).is_some() {
             self.announced =
                 Some(Announcement { policy, since_ms: now_ms, is_cancelled: false, impact, measured_ms: now_ms });
-        } else if self.undeclared(&facts.members).next().is_some() {
-            // It would later delete what a member of an older release keeps. A notice would alert in every upgrade.
-            self.deferred_ms = Some(now_ms);
         } else {
             (self.in_force, self.is_restored, self.approved_until_ms) = (Some(policy), false, 0);
         }
@@ -220,7 +210,7 @@ impl Record {
         Some(impact)
     }
 
-    /// Returns the members that have never declared their settings, because they are new or run an older release.
+    /// Returns the members that have never declared their settings in this cluster.
     pub(super) fn undeclared<'a>(&'a self, members: &'a BTreeSet<NodeId>) -> impl Iterator<Item = NodeId> + 'a {
         members.iter().copied().filter(|node| !self.nodes.contains_key(node))
     }

@@ -21,7 +21,7 @@ pub struct RetentionReport {
     pub keeps_everything: bool,
     /// The members that ask for each set of limits.
     pub requested: BTreeMap<String, Vec<NodeName>>,
-    /// The members that have not said what they ask for. A node of an older release deletes by its own settings.
+    /// The members that have not said what they ask for.
     pub unreported: Vec<NodeName>,
     pub change: Option<AnnouncedChange>,
     /// One sentence or paragraph for each problem.
@@ -100,7 +100,7 @@ impl AnnouncedChange {
                 format!("That waits for you, because retention.yml has lost a rule. Put the rule back, or {choices}.")
             }
             None => {
-                format!("That waits for the nodes that have not reported their retention. Upgrade them, or {choices}.")
+                format!("That waits for the nodes that have not reported their retention. Start them, or {choices}.")
             }
         };
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use pharos_model::{Feature, PartitionId};
+use pharos_model::PartitionId;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::shipping::{ForeignObject, StoredChains};
 
@@ -18,9 +18,6 @@ const PARTITIONS_AT_ONCE: usize = 16;
 
 /// Fails if the store has shipped objects that the Raft log of their partition does not know.
 pub async fn refuse_old_replicas(local: &LocalPartitions) -> Result<(), RestoreError> {
-    if !local.cluster.supports(Feature::ChainLedger) {
-        return Ok(());
-    }
     let partitions: Vec<PartitionId> = local.stores.all().into_iter().map(|(partition, _)| partition).collect();
     let checks = stream::iter(partitions).map(|partition| find_foreign(local, partition));
     let mut found = checks.buffer_unordered(PARTITIONS_AT_ONCE).filter_map(std::future::ready);

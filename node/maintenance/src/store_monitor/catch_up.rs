@@ -5,7 +5,6 @@
 
 use pharos_cluster::lineage::supersedes;
 use pharos_cluster::member::Phase;
-use pharos_model::Feature;
 use pharos_model::causes::with_causes;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -58,9 +57,7 @@ impl StoreMonitor {
         let eras =
             if is_preparing { saved.eras.clone() } else { saved.eras_of_lost_cluster(topology.next_era.as_ref()) };
 
-        // Without ledgers, only the counter can spare a current disk the replay of all chains.
-        let may_skip = age == DiskAge::Current && !cluster.supports(Feature::ChainLedger);
-        Box::pin(adopter.take_in(eras, Occasion::CatchUp { may_skip })).await?;
+        Box::pin(adopter.take_in(eras, Occasion::CatchUp)).await?;
 
         // An old disk must not serve with revoked credentials, or notify silenced alerts. This follows the deletions,
         // which would drop the configuration of a tenant that has since been created again.

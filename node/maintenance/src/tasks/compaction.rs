@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures::{StreamExt, stream};
-use pharos_model::{Feature, TenantId, TimestampMs};
+use pharos_model::{TenantId, TimestampMs};
 use pharos_storage::compact::{Compactor, LeftOut, MergeRule};
 use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::manifest::{CommitError, Manifest, WriterTerm};
@@ -91,7 +91,7 @@ impl Maintenance {
         self.metrics
             .stalls
             .forget_where(|work, _, tenant| work == Work::Expiry && enforced.of_series(tenant).is_none());
-        while self.local.cluster.supports(Feature::Compaction) {
+        loop {
             let began = self.clock.monotonic();
             if self.compact_in_turn().await == 0 {
                 break;
@@ -107,7 +107,6 @@ impl Maintenance {
         let retention = self.retention.wanted().rule();
         let available_bytes = self.retention.available_bytes();
         let newest = NewestSamples::default();
-        let summarizes = self.local.cluster.supports(Feature::FileSummaries);
 
         for (reader, owner) in self.local.led_partitions() {
             // If the tenants cannot be listed or a manifest cannot be read, sealing logs the error.
@@ -125,7 +124,7 @@ impl Maintenance {
                 // Retention by series is always evaluated, because the manifest does not show what has expired.
                 if self.retention.enforced().of_series(&tenant).is_some()
                     || compactor.has_work(&tenant, &manifest, closed_until_ms(&reader, &tenant))
-                    || (summarizes && compactor.is_summary_due(&tenant, &manifest, owner))
+                    || compactor.is_summary_due(&tenant, &manifest, owner)
                 {
                     let is_small = manifest
                         .all_files()
@@ -203,7 +202,7 @@ impl Maintenance {
             // The failure has been logged and is retried later. The other files need not wait for a damaged one.
             Err(error) => error.file().is_some(),
         };
-        if !has_more && self.local.cluster.supports(Feature::FileSummaries) {
+        if !has_more {
             compactor.summarize(tenant, owner).await;
         }
         has_more
@@ -229,25 +228,17 @@ impl Maintenance {
             rule: MergeRule {
                 downsampled_span_ms_max: self.downsampled_span_ms_max(),
                 shortens_first_level: needs_downsampling,
-                may_shard: self.local.cluster.supports(Feature::FileShards),
                 limits: self.merge_limits,
                 ..merge_rule(block_ms, retention, shares, available_bytes)
             },
             memory: self.merge_memory.clone(),
             retention: None,
-            resolutions_ms: match makes_copies && self.local.cluster.supports(Feature::Downsampling) {
-                true => RESOLUTIONS_MS.to_vec(),
-                false => Vec::new(),
-            },
+            resolutions_ms: if makes_copies { RESOLUTIONS_MS.to_vec() } else { Vec::new() },
         }
     }
 
     fn downsampled_span_ms_max(&self) -> [i64; RESOLUTIONS_MS.len()] {
-        let merges = self.local.cluster.supports(Feature::DownsampledMerges);
-        self.retention
-            .wanted()
-            .downsampled_ms()
-            .map(|keep_ms| keep_ms.filter(|_| merges).unwrap_or(0) / RETENTION_PARTS)
+        self.retention.wanted().downsampled_ms().map(|keep_ms| keep_ms.unwrap_or(0) / RETENTION_PARTS)
     }
 
     /// Drops the files whose series have all expired. Returns the data to omit from newly written files, or `None` if

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use pharos_model::{Feature, TenantId};
+use pharos_model::TenantId;
 use pharos_storage::manifest::WriterTerm;
 use pharos_storage::seal::OnDamage;
 use pharos_storage::select::PartitionReader;
@@ -31,7 +31,7 @@ pub(super) async fn release_loop(maintenance: Arc<Maintenance>) {
         let now = maintenance.clock.monotonic();
         // The times of ticks jitter, so the nearest one counts.
         let is_due = rule.is_memory_short || now.saturating_sub(last_round) + SHORT_PAUSE / 2 >= pause;
-        if is_due && maintenance.local.cluster.supports(Feature::EndedSeries) {
+        if is_due {
             last_round = now;
             let succeeded = maintenance.release_due(rule).await;
             if !succeeded.is_empty() && !succeeded.contains(&true) {

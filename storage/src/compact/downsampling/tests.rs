@@ -254,10 +254,6 @@ async fn a_merge_with_too_many_series_for_its_memory_writes_shards() {
     import(&node, vec![1, 2]).await;
     let before = node.dump().await;
     let rule = with_memory(0, 250_000);
-    assert_eq!(compact(&node, MergeRule { may_shard: false, ..rule }).await, 1);
-    assert_eq!(expire(&node, KEEP).await, [2, 0, 0]);
-
-    node.clock.advance(Duration::from_secs(60));
     assert_eq!(compact(&node, rule).await, 0);
     assert_eq!(node.manifest().await.files.len(), 4);
     assert_eq!(node.dump().await, before);

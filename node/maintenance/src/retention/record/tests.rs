@@ -18,7 +18,6 @@ impl Scene {
             members: BTreeSet::new(),
             rules: RulesDigest::of(""),
             omits_rule: false,
-            do_all_declare: true,
             is_suspended: false,
             now_ms: 1,
             settled_ms: 1,
@@ -144,35 +143,26 @@ fn a_cancelled_change_waits_for_a_confirmation_even_after_a_restore() {
 }
 
 #[test]
-fn a_member_of_an_older_release_may_keep_more_so_the_notice_does_not_end() {
+fn the_first_decision_waits_until_all_members_have_declared_their_settings() {
     let mut scene = Scene::of(&[90, 90]);
     scene.record = Record::new("old");
     scene.start(2, 10);
-    assert_eq!(scene.state(), (None, false), "members of this release are about to declare their settings");
-    scene.facts.do_all_declare = false;
-    scene.pass(0);
     scene.pass(2 * NOTICE_MS);
-    assert_eq!(scene.state(), (None, true));
+    assert_eq!(scene.state(), (None, false));
     scene.impact = Impact::default();
     (0..2).for_each(|node| scene.start(node, 90));
     assert_eq!(scene.state(), (Some(90), false));
 }
 
 #[test]
-fn a_change_that_deletes_nothing_yet_waits_for_the_members_of_an_older_release() {
-    for grows_old in [false, true] {
-        let mut scene = Scene::of(&[90, 90]);
-        (scene.record, scene.impact, scene.facts.do_all_declare) = (Record::new("old"), Impact::default(), false);
-        scene.start(2, 10);
-        assert_eq!(scene.state(), (None, false));
-        assert_eq!(scene.record.reconcile(&scene.facts), None, "it is not measured again at once");
-        scene.impact.bytes = grows_old.into();
-        scene.pass(IMPACT_AGE_MS_MAX);
-        assert_eq!(scene.state(), (None, grows_old));
-        scene.impact = Impact::default();
-        (0..2).for_each(|node| scene.start(node, 90));
-        assert_eq!(scene.state(), (Some(90), false));
-    }
+fn a_notice_does_not_end_while_a_new_member_may_keep_more() {
+    let mut scene = Scene::of(&[90]);
+    scene.start(0, 10);
+    scene.facts.members.insert(NodeId(1));
+    scene.pass(2 * NOTICE_MS);
+    assert_eq!(scene.state(), (Some(90), true));
+    scene.start(1, 90);
+    assert_eq!(scene.state(), (Some(90), false));
 }
 
 #[test]

@@ -13,7 +13,6 @@ use futures::future::BoxFuture;
 use pharos_auth::AUTH_DOCUMENT;
 use pharos_cluster::meta::{Documents, RETENTION_RECORD_DOCUMENT};
 use pharos_cluster::status::NodeName;
-use pharos_cluster::tenant_ids;
 use pharos_config::{ConfigError, Loaded};
 use pharos_maintenance::retention::RetentionRules;
 use pharos_maintenance::retention_rules::RETENTION_DOCUMENT;
@@ -346,12 +345,8 @@ impl App {
             }
             CONFIG_DOCUMENT => source::check(text, &self.flags, &self.clock),
             ALERTMANAGER_DOCUMENT => self.alertmanager.check_text(text),
-            LIMITS_DOCUMENT => tenant_limits::check(text, self.node.cluster.protocol()).map(|()| Vec::new()),
-            RETENTION_DOCUMENT => {
-                let rules = RetentionRules::read_new(text, &self.parser_options)?;
-                rules.tenants().try_for_each(|tenant| tenant_ids::check(tenant, self.node.cluster.protocol()))?;
-                Ok(Vec::new())
-            }
+            LIMITS_DOCUMENT => tenant_limits::Limits::read(text, None).map(|_| Vec::new()),
+            RETENTION_DOCUMENT => RetentionRules::read_new(text, &self.parser_options).map(|_| Vec::new()),
             AUTH_DOCUMENT => self.auth.check(text, self.clock.now_ms()),
             VIEWS_DOCUMENT => check_unambiguous(text).and_then(|()| self.views.check(text)).map(|()| Vec::new()),
             RETENTION_RECORD_DOCUMENT => Err("only nodes write it: use `pharos cluster retention`".to_owned()),

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_cluster::liveness::Liveness;
-use pharos_model::{Clock, Feature, NodeId, PartitionId, TenantId, TimestampMs};
+use pharos_model::{Clock, NodeId, PartitionId, TenantId, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::partition::{LargestMetric, Partition};
 use pharos_watch::Latest;
@@ -39,7 +39,7 @@ use tracing::{info, warn};
 use hold::Hold;
 use metrics::GuardMetrics;
 use offenders::OffenderTracker;
-pub use plan::{Ceiling, Plan, Scope};
+pub use plan::{Plan, Scope};
 pub use report::Offender;
 use report::{Ending, Load, METRICS_FROM, METRICS_UNTIL, Report};
 
@@ -170,8 +170,7 @@ impl MemoryGuard {
         for (report, _) in state.peers.values_mut().filter(|(_, at)| now.saturating_sub(*at) > REPORT_AGE_MAX) {
             *report = Report { limit_bytes: report.limit_bytes, ..Report::default() };
         }
-        let can_release = self.local.cluster.supports(Feature::EndedSeries);
-        let is_short = can_release && self.usage_ratio() >= METRICS_UNTIL;
+        let is_short = self.usage_ratio() >= METRICS_UNTIL;
         // This precedes the sizes, so that a release in between cannot make ended series look live.
         state.find_ending(&stores, is_short, now);
         // A follower that lags finds all series silent.
@@ -197,16 +196,13 @@ impl MemoryGuard {
         }
         state.track_offenders(&stores, load, now);
         own.offenders = state.offenders.current();
-        if can_release && plan.ratio() >= METRICS_UNTIL {
+        if plan.ratio() >= METRICS_UNTIL {
             own.growing = state.offenders.growing_tenants(load);
         }
         let growing = state.peers.values().flat_map(|(report, _)| &report.growing).chain(&own.growing);
         plan.held_tenants = state.hold.is_holding().then(|| growing.cloned().collect());
         (plan.is_overlap, plan.is_stalled) = (state.hold.is_overlap(), state.hold.is_stalled());
         plan.set_offenders(state.peers.values().map(|(report, _)| &report.offenders).chain([&own.offenders]));
-        if !self.local.cluster.supports(Feature::MemoryGuard) {
-            plan.count_series(&self.plan(), stores.iter().map(|(id, store)| (id.0, store.series_by_tenant())));
-        }
         let head_bytes = own.partitions.values().sum::<u64>() + own.uncharged_bytes;
         self.metrics.head_bytes.set(head_bytes as i64);
         self.local.cluster.set_head_room(((own.limit_bytes as f64 * METRICS_UNTIL) as u64).saturating_sub(head_bytes));

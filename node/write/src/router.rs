@@ -30,16 +30,16 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::{Mutex, RwLock};
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, Sink};
 use pharos_cluster::leader_router::{OnUnknownOutcome, Outbox, SendOptions};
+use pharos_cluster::node as cluster;
 use pharos_cluster::proposer::ProposeError;
-use pharos_cluster::{node as cluster, tenant_ids};
-use pharos_model::{Clock, Feature, PartitionId, TenantId, TimestampMs};
+use pharos_model::{Clock, PartitionId, TenantId, TimestampMs};
 use pharos_replica::stores::Stores;
 use pharos_replica::{dropped_tenants, fence};
 use pharos_storage::record::{AppendLimits, AppendResponse, RecordTime, StartTimestampMode};
 use tokio::time::Instant;
 
 use crate::append_health::AppendHealth;
-use crate::guard::{Ceiling, MemoryGuard};
+use crate::guard::MemoryGuard;
 use crate::sample_rates::WriteRates;
 use crate::series_limit::Ledger;
 use handles::handle;
@@ -173,11 +173,6 @@ impl WriteRouter {
         self.limits.load().write_limits(tenant).out_of_order_window_ms.unwrap_or_else(|| self.out_of_order_window_ms())
     }
 
-    /// Returns the part of the out-of-order window for which sealing has to wait. Late heads make that unnecessary.
-    pub fn sealing_window_ms(&self) -> i64 {
-        if self.cluster.supports(Feature::LateSamples) { 0 } else { self.out_of_order_window_ms() }
-    }
-
     /// Returns the rules by which the selected samples of a batch are accepted or rejected.
     fn record_rules(&self, batch: &SampleBatch, selection: &Selection, routing: &TenantRouting) -> RecordRules {
         let may_be_any_age = batch.may_be_any_age || selection.may_be_any_age;
@@ -188,24 +183,12 @@ impl WriteRouter {
             series_max: self.limits.load().of(&batch.tenant).saturating_mul(self.copies(routing)),
         };
 
-        let has_version_7_rules = self.cluster.supports(Feature::LateSamples);
-        let has_ids = !batch.delta_ids.known.is_empty() || !batch.delta_ids.fresh.is_empty();
-        let has_delta_ids = has_ids && self.cluster.supports(Feature::DeltaIds);
-        let limits_active_series = self.cluster.supports(Feature::EndedSeries);
-        let allows_decimals = self.cluster.supports(Feature::DecimalValues);
+        let has_delta_ids = !batch.delta_ids.known.is_empty() || !batch.delta_ids.fresh.is_empty();
         let mut time = self.time_for(batch);
         let start_timestamps = self.start_timestamps;
         time.settled_ms = time.settled_ms.min(self.backlog_from_ms(batch, routing).unwrap_or(TimestampMs::MAX));
 
-        RecordRules {
-            limits,
-            time,
-            has_version_7_rules,
-            has_delta_ids,
-            limits_active_series,
-            allows_decimals,
-            start_timestamps,
-        }
+        RecordRules { limits, time, has_delta_ids, start_timestamps }
     }
 
     /// See [`TenantRouting::copies_at`].
@@ -220,7 +203,7 @@ impl WriteRouter {
     fn time_for(&self, batch: &SampleBatch) -> RecordTime {
         // The settled time follows the first minutes of a jump at once, which must not make samples too old.
         let steady_ms = self.clock.steady_ms();
-        if steady_ms == TimestampMs::MIN || !self.cluster.supports(Feature::TimedAppends) {
+        if steady_ms == TimestampMs::MIN {
             return RecordTime::UNKNOWN;
         }
         let time = RecordTime::of(self.clock.now_ms(), steady_ms);
@@ -315,11 +298,7 @@ impl WriteRouter {
                 let from = outcome.rejected.len();
                 merge(outcome, partition, &positions, &response)?;
 
-                let held_back = match selection.ceiling(partition) {
-                    Some(Ceiling::Series(_)) => RejectReason::SeriesLimit,
-                    _ => RejectReason::MemoryLimit,
-                };
-                let held = outcome.rejected.extract_if(from.., |(_, reason)| *reason == held_back);
+                let held = outcome.rejected.extract_if(from.., |(_, reason)| *reason == RejectReason::MemoryLimit);
                 delayed.extend(held.filter_map(|(position, _)| match position {
                     SamplePosition::Fresh(at) => Some(at),
                     SamplePosition::Known(_) => None,
@@ -437,16 +416,10 @@ impl Sink for WriteRouter {
     )]
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
         self.check_tenant(&batch.tenant)?;
-        tenant_ids::check(&batch.tenant, self.cluster.protocol()).map_err(unavailable)?;
         if self.cluster.meta().deletions().is_deleting(batch.tenant.as_str()) {
             return Err(tenant_deleted());
         }
         self.tenants.admit(&batch.tenant, || self.limits.load().tenants.contains_key(&batch.tenant))?;
-        if batch.is_delta && !self.cluster.supports(Feature::Deltas) {
-            return Err(unavailable(
-                "nodes of an older release cannot accumulate delta samples: upgrade all nodes".into(),
-            ));
-        }
 
         let mut route = self.route(&batch.tenant).await?;
         let mut deadline = None;
@@ -466,7 +439,7 @@ impl Sink for WriteRouter {
     }
 
     fn stores_whole_scrapes(&self) -> bool {
-        self.cluster.supports(Feature::WholeScrapes)
+        true
     }
 
     fn spans_partitions(&self, batch: &SampleBatch) -> bool {

@@ -16,9 +16,8 @@ use arc_swap::ArcSwap;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use pharos_cluster::meta::Documents;
-use pharos_cluster::tenant_ids;
 use pharos_config::PromDuration;
-use pharos_model::{Clock, Feature, TenantId, metrics};
+use pharos_model::{Clock, TenantId, metrics};
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::peer_request;
 use pharos_replica::peers::partition_locator::PartitionLocator;
@@ -210,34 +209,6 @@ impl TenantLimits {
     }
 }
 
-/// Validates a new version of the document, for a cluster with this protocol version.
-pub fn check(text: &str, protocol: u32) -> Result<(), String> {
-    let limits = Limits::read(text, None)?;
-    limits.series().tenants.keys().try_for_each(|tenant| tenant_ids::check(tenant, protocol))?;
-
-    if limits.limits_rule_alerts() && !Feature::AlertMemory.is_in(protocol) {
-        return Err(
-            "nodes of an older release do not know ruler_max_alerts_size_bytes: upgrade all nodes first".to_owned()
-        );
-    }
-    if limits.has_new_keys && !Feature::ExtendedLimits.is_in(protocol) {
-        return Err("nodes of an older release know only tenants and series_limit: upgrade all nodes first".to_owned());
-    }
-    if limits.has_blocking_conditions() && !Feature::QuerySettings.is_in(protocol) {
-        return Err(
-            "nodes of an older release know no conditions in blocked_queries: upgrade all nodes first".to_owned()
-        );
-    }
-    if limits.has_source_keys() && !Feature::SourceProgress.is_in(protocol) {
-        return Err("nodes of an older release do not know source_label: upgrade all nodes first".to_owned());
-    }
-    if limits.has_mimir_settings() && !Feature::MimirSettings.is_in(protocol) {
-        return Err("it has keys that nodes of an older release do not know: upgrade all nodes first".to_owned());
-    }
-
-    Ok(())
-}
-
 /// Applies the newest version of the document, unless it has already been tried. An invalid version changes nothing.
 pub fn apply_new_version(
     seen: &AppliedVersion,
@@ -263,30 +234,5 @@ pub fn apply_new_version(
                 "the cluster's document limits.yml is invalid, the previous limits stay in effect"
             );
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn new_keys_are_rejected_during_an_upgrade() {
-        let condition = "default: {blocked_queries: [{time_range_longer_than: 1d}]}";
-        assert!(check(condition, Feature::QuerySettings.since() - 1).unwrap_err().contains("upgrade all nodes"));
-        let delay = "tenants: {a: {ruler_evaluation_delay_duration: 0s}}";
-        assert!(check(delay, Feature::MimirSettings.since() - 1).unwrap_err().contains("upgrade all nodes"));
-        assert_eq!(check(delay, Feature::MimirSettings.since()), Ok(()));
-        let sources = "default: {source_label: cluster}";
-        assert!(check(sources, Feature::SourceProgress.since() - 1).unwrap_err().contains("upgrade all nodes"));
-        let new = "default: {ingestion_rate: 1}";
-        assert!(check(new, Feature::ExtendedLimits.since() - 1).unwrap_err().contains("upgrade all nodes"));
-        assert_eq!(
-            (
-                check(new, Feature::ExtendedLimits.since()),
-                check("default: {series_limit: 1}", Feature::ExtendedLimits.since() - 1)
-            ),
-            (Ok(()), Ok(()))
-        );
     }
 }

@@ -73,7 +73,6 @@ struct UsageReport {
     partitions: BTreeMap<u16, BTreeMap<String, Counts>>,
     rates: BTreeMap<String, f64>,
     rule_rates: BTreeMap<String, f64>,
-    /// Nodes of older releases report none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     refusals: Vec<RecordedRefusal>,
 }

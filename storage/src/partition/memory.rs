@@ -99,12 +99,6 @@ impl Partition {
         std::mem::take(&mut *self.released.lock())
     }
 
-    /// Returns the number of series of each tenant, or `None` if the partition is busy.
-    pub fn series_by_tenant(&self) -> Option<HashMap<TenantId, usize>> {
-        let state = self.state.try_read_for(LOCK_WAIT_MAX)?;
-        Some(state.tenant_heads().map(|head| (head.tenant().clone(), head.index().len())).collect())
-    }
-
     /// Returns the label of a metric that has the most distinct values, or `None` if the metric has no series here or
     /// the partition is busy.
     pub fn most_varied_label(&self, tenant: &TenantId, metric: &str) -> Option<String> {

@@ -204,18 +204,14 @@ impl PartitionPass<'_> {
     }
 
     async fn sealer(&self, tenant: &TenantId, extent: Option<HeadExtent>) -> Sealer {
-        let Maintenance { local, metrics, router, clock, retention, idle, damage, .. } = self.maintenance;
+        let Maintenance { local, metrics, clock, retention, idle, damage, .. } = self.maintenance;
         let block_ms = self.maintenance.seal_interval.as_millis() as i64;
         let partition = self.reader.catalog().partition();
         let head = (partition, tenant.clone());
         let now = clock.monotonic();
 
-        let mut rule = SealRule {
-            block_ms,
-            out_of_order_window_ms: router.sealing_window_ms(),
-            settled_ms: clock.settled_ms(),
-            ..SealRule::default()
-        };
+        let mut rule =
+            SealRule { block_ms, out_of_order_window_ms: 0, settled_ms: clock.settled_ms(), ..SealRule::default() };
         rule.grace_ms += seal_delay_ms(block_ms, partition, local.cluster.partitions());
         let quiet = idle.lock().unchanged_for(head.clone(), extent.and_then(|extent| extent.max_ts), now);
         rule.idle = quiet.as_millis() as i64 >= rule.idle_seal_delay_ms();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use pharos_model::{Feature, NodeId};
+use pharos_model::NodeId;
 use pharos_replica::peers::{Handlers, client, rejected};
 use pharos_replica::{empty_message, peer_request};
 use pharos_watch::Latest;
@@ -71,9 +71,6 @@ impl MemoryGuard {
 
     async fn fetch_reports(&self) -> Vec<(NodeId, Report)> {
         let cluster = &self.local.cluster;
-        if !cluster.supports(Feature::MemoryGuard) {
-            return Vec::new();
-        }
         let topology = cluster.meta().topology().latest();
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != cluster.node_id());
         let alive = self.liveness.filter_alive(others);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_varint};
-use pharos_model::{Feature, LabelSet, NodeId, PartitionId, TenantId};
+use pharos_model::{LabelSet, NodeId, PartitionId, TenantId};
 use pharos_replica::peers::{Handlers, Raw, client, rejected};
 use pharos_replica::{peer_request, raw_message};
 use pharos_rpc::peers::CallError;
@@ -42,10 +42,8 @@ impl MemoryGuard {
 
     async fn call_leader(&self, partition: PartitionId, request: &Bytes) -> Option<Bytes> {
         let cluster = &self.local.cluster;
-        // An older leader does not know the request. The plan then covers only partitions with a local replica.
-        let is_local_only = !cluster.supports(Feature::MemoryGuard);
         let call = |leader: NodeId| async move {
-            if is_local_only || leader == cluster.node_id() {
+            if leader == cluster.node_id() {
                 respond(self, request.clone()).await.ok()
             } else {
                 let request = LookupRequest(request.clone());

@@ -4,7 +4,7 @@
 //! A partition is judged by the fullest node that has a replica of it. Its size is the largest that any replica
 //! reports, so a follower that lags is protected from what it has yet to apply.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use pharos_model::{NodeId, TenantId, TimestampMs};
 
@@ -18,8 +18,6 @@ const CEILING_MIN: f64 = 0.83;
 const CEILING_STEP: f64 = 0.03;
 /// The part of the budget up to which new series may exist beside those that they replace. The node's reserve covers it.
 const OVERLAP_MAX: f64 = 1.1;
-/// The assumed charge for a series, where a ceiling has to be expressed as a number of series.
-const SERIES_BYTES: u64 = 512;
 /// The cause of refusals while releases fail.
 pub(super) const STALLED: &str = "series that have ended cannot be moved to the object store";
 
@@ -42,15 +40,6 @@ impl Scope {
     }
 }
 
-/// The size from which a partition creates no more series.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ceiling {
-    /// A charge for the whole partition.
-    Bytes(u64),
-    /// A number of series of the tenant, for clusters with nodes that know only the series limit.
-    Series(u32),
-}
-
 #[derive(Clone, Copy, Debug)]
 struct Allowance {
     size_bytes: u64,
@@ -64,8 +53,6 @@ pub struct Plan {
     /// Indexed by partition. `None` if no replica has reported its size.
     allowances: Vec<Option<Allowance>>,
     offenders: Offenders,
-    /// The number of series of each tenant in the local partitions, if ceilings must be expressed in series.
-    series: Option<HashMap<u16, HashMap<TenantId, usize>>>,
     pub(super) refusing_since_ms: Option<TimestampMs>,
     /// The load of each node, and the part of it that may soon be free.
     nodes: Vec<(Load, Ending)>,
@@ -150,18 +137,6 @@ impl Plan {
         all.metrics.dedup_by(|a, b| a.tenant == b.tenant && a.metric == b.metric);
     }
 
-    /// Makes the plan express its ceilings in series. A partition that could not be counted keeps its previous counts.
-    pub(super) fn count_series(
-        &mut self,
-        previous: &Self,
-        counted: impl Iterator<Item = (u16, Option<HashMap<TenantId, usize>>)>,
-    ) {
-        let or_previous = |(partition, counts): (u16, Option<_>)| {
-            Some((partition, counts.or_else(|| previous.series.as_ref()?.get(&partition).cloned())?))
-        };
-        self.series = Some(counted.filter_map(or_previous).collect());
-    }
-
     fn allowance(&self, partition: usize) -> Option<Allowance> {
         *self.allowances.get(partition)?
     }
@@ -180,11 +155,9 @@ impl Plan {
         self.allowance(partition).map_or(u64::MAX, |allowance| allowance.room_bytes)
     }
 
-    pub(crate) fn ceiling(&self, partition: usize, tenant: &TenantId) -> Option<Ceiling> {
-        let Allowance { size_bytes, room_bytes, .. } = self.allowance(partition)?;
-        let Some(series) = &self.series else { return Some(Ceiling::Bytes(size_bytes.saturating_add(room_bytes))) };
-        let count = series.get(&(partition as u16))?.get(tenant).copied().unwrap_or(0) as u64;
-        Some(Ceiling::Series(u32::try_from(count + room_bytes.div_ceil(SERIES_BYTES)).unwrap_or(u32::MAX)))
+    /// Returns the charge from which a partition creates no more series.
+    pub(crate) fn ceiling(&self, partition: usize) -> Option<u64> {
+        self.allowance(partition).map(|allowance| allowance.size_bytes.saturating_add(allowance.room_bytes))
     }
 
     /// Returns whether any new series of the tenant may be refused or held.

@@ -21,7 +21,7 @@ use super::route::Route;
 use super::routing::TenantRouting;
 use super::split::Selection;
 use super::{RETRY_AFTER, WriteRouter, scan_batch};
-use crate::guard::{Ceiling, MemoryGuard, Plan, Scope};
+use crate::guard::{MemoryGuard, Plan, Scope};
 use crate::series_limit::Verdict;
 
 /// Maximum time for which a batch waits for higher ceilings or for headroom. The sender is then asked to retry. For a
@@ -83,7 +83,7 @@ impl WriteRouter {
                 self.admit(guard, batch, &route.routing, &mut pending, round, outcome).await?;
             let postponed = pacer.postpone(&plan, &mut pending);
             let proposed = pending.iter().filter(|is_pending| **is_pending).count();
-            let ceilings = self.ceilings(&plan, batch);
+            let ceilings = (0..usize::from(self.cluster.partitions())).map(|at| plan.ceiling(at)).collect();
             let selection = Selection { fresh: Some(pending), is_repeat, ceilings, ..Selection::default() };
             let mut delayed = self.propose(batch, route, selection, outcome).await?;
             drop(grant);
@@ -138,14 +138,6 @@ impl WriteRouter {
             let reason = || format!("new series are refused, because the heads had no room for them for {DELAY_MAX:?}");
             outcome.memory_refusal.get_or_insert_with(reason);
         }
-    }
-
-    /// Returns the ceiling of each partition. A ceiling in series is omitted if the tenant's own limit is as low.
-    fn ceilings(&self, plan: &Plan, batch: &SampleBatch) -> Vec<Option<Ceiling>> {
-        let series_max = self.limits.load().of(&batch.tenant);
-        let is_needed = |ceiling: &Ceiling| !matches!(ceiling, Ceiling::Series(series) if *series >= series_max);
-        let partitions = 0..usize::from(self.cluster.partitions());
-        partitions.map(|partition| plan.ceiling(partition, &batch.tenant).filter(is_needed)).collect()
     }
 
     /// Leaves only the admitted samples in `pending`, and adds those that exceed a series limit to `outcome`.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use pharos_append::{AppendError, SampleBatch};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
-use pharos_model::{Feature, PartitionId, TimestampMs};
+use pharos_model::{PartitionId, TimestampMs};
 use pharos_storage::head::SealRule;
 use pharos_storage::record::{decode_reference_time, read_reference_time};
 
@@ -28,7 +28,7 @@ impl WriteRouter {
     ) -> Result<(), AppendError> {
         let Some(request) = &batch.request else { return Ok(()) };
         let is_needed = request.has_several_parts() || spans_more_than_window(batch, self.window_ms_of(&batch.tenant));
-        if !is_needed || !self.cluster.supports(Feature::LateSamples) {
+        if !is_needed {
             return Ok(());
         }
 

@@ -11,7 +11,6 @@ use pharos_storage::record::{AppendLimits, AppendRecordBuilder, RecordTime, Star
 
 use super::handles::open_handle;
 use super::routing::TenantRouting;
-use crate::guard::Ceiling;
 
 /// Fewer samples gain nothing from sorting. More may need several records, of which the first must have the oldest.
 const SORTED_SAMPLES: RangeInclusive<usize> = 64..=16_384;
@@ -43,10 +42,7 @@ pub(super) struct RecordRules {
     pub limits: AppendLimits,
     pub time: RecordTime,
     pub start_timestamps: StartTimestampMode,
-    pub has_version_7_rules: bool,
     pub has_delta_ids: bool,
-    pub limits_active_series: bool,
-    pub allows_decimals: bool,
 }
 
 /// The samples of a batch that are proposed, and the ceilings on the series that they create. The default is the whole
@@ -57,8 +53,8 @@ pub(super) struct Selection {
     pub fresh: Option<Vec<bool>>,
     /// Whether the batch has been proposed before, so that only the included fresh samples remain.
     pub is_repeat: bool,
-    /// Indexed by partition.
-    pub ceilings: Vec<Option<Ceiling>>,
+    /// The charge from which each partition creates no more series.
+    pub ceilings: Vec<Option<u64>>,
     /// The timestamps that are included.
     pub times: Option<TimeRange>,
     /// Whether the included samples are accepted at any age, even if those of the batch are not.
@@ -66,7 +62,7 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn ceiling(&self, partition: usize) -> Option<Ceiling> {
+    pub(super) fn ceiling(&self, partition: usize) -> Option<u64> {
         *self.ceilings.get(partition)?
     }
 
@@ -300,18 +296,13 @@ impl<'a> Splitter<'a> {
     #[cold]
     fn start_record(&mut self, partition: usize, inserts_zeros: bool) {
         self.full[partition].extend(self.open[partition].take().map(OpenRecord::finish));
-        let (limits, ceiling_bytes) = match self.selection.ceiling(partition) {
-            Some(Ceiling::Bytes(bytes)) => (self.rules.limits, Some(bytes)),
-            Some(Ceiling::Series(series_max)) => (AppendLimits { series_max, ..self.rules.limits }, None),
-            None => (self.rules.limits, None),
-        };
 
-        let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), limits);
-        record.set_ceiling(ceiling_bytes);
+        let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), self.rules.limits);
+        record.set_ceiling(self.selection.ceiling(partition));
         record.use_start_timestamps(StartTimestampMode { zero_samples: inserts_zeros, ..self.rules.start_timestamps });
-        record.use_version_7_rules(self.rules.has_version_7_rules);
-        record.limit_active_series(self.rules.limits_active_series);
-        record.allow_decimals(self.rules.allows_decimals);
+        record.use_version_7_rules(true);
+        record.limit_active_series(true);
+        record.allow_decimals(true);
 
         let request = self.batch.request.as_ref();
         let time = self.rules.time;

@@ -162,10 +162,7 @@ async fn a_write_needs_the_metadata_only_once_a_fence_has_refused_it() {
 }
 
 const RULES: RecordRules = RecordRules {
-    has_version_7_rules: false,
     has_delta_ids: false,
-    limits_active_series: false,
-    allows_decimals: true,
     limits: AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: i64::MAX, series_max: u32::MAX },
     time: RecordTime::UNKNOWN,
     start_timestamps: StartTimestampMode { stored: false, zero_samples: false },
@@ -330,7 +327,7 @@ fn a_selection_keeps_histograms_start_timestamps_and_exemplars_with_their_series
     };
     let rules = RecordRules { start_timestamps: StartTimestampMode { stored: true, zero_samples: false }, ..RULES };
     for (is_repeat, known, with_exemplars) in [(false, 1, &series[1..]), (true, 0, &series[1..2])] {
-        let ceilings = vec![Some(Ceiling::Bytes(7))];
+        let ceilings = vec![Some(7)];
         let selection = Selection { fresh: Some(vec![false, true]), is_repeat, ceilings, ..Selection::default() };
         let part = split(&batch, &selection, rules, &fixed(1)).remove(0).parts.remove(0);
         let Ok(Command::Append(record)) = Command::decode(&part.command) else { panic!("it is an append record") };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch};
-use pharos_model::{Feature, TimestampMs};
+use pharos_model::TimestampMs;
 use tokio::time::{Instant, sleep};
 
 use super::route::Route;
@@ -22,9 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl WriteRouter {
     pub(super) fn can_judge_age(&self, batch: &SampleBatch) -> bool {
         // Nobody retries staleness markers, and their rejection is expected.
-        batch.in_order_only
-            || self.clock.steady_ms() != TimestampMs::MIN
-            || !self.cluster.supports(Feature::TimedAppends)
+        batch.in_order_only || self.clock.steady_ms() != TimestampMs::MIN
     }
 
     pub(super) async fn append_unsettled(

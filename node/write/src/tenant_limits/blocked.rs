@@ -69,13 +69,6 @@ impl BlockedQuery {
         let reason = if self.entry.reason.is_empty() { "no reason was given" } else { self.entry.reason.as_str() };
         is_blocked.then(|| format!("the operator has blocked this query: {reason}"))
     }
-
-    /// Returns whether it has keys that nodes without `Feature::QuerySettings` reject.
-    pub(super) fn has_conditions(&self) -> bool {
-        let entry = &self.entry;
-        entry.time_range_longer_than.or(entry.step_size_shorter_than).is_some()
-            || entry.unaligned_range_queries.is_some()
-    }
 }
 
 fn without_spaces(text: &str) -> impl Iterator<Item = char> {

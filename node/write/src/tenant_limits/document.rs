@@ -40,31 +40,23 @@ struct Document {
 
 /// Declares [`Keys`], so that no key can be left out of the fallback to the default.
 macro_rules! keys {
-    (
-        { $($(#[$doc:meta])* $vis:vis $key:ident: $type:ty,)* }
-        since MimirSettings { $($(#[$later_doc:meta])* $later_vis:vis $later:ident: $later_type:ty,)* }
-    ) => {
+    ($($(#[$doc:meta])* $vis:vis $key:ident: $type:ty,)*) => {
         /// The limits of a tenant. An unset limit falls back to the document's default, and 0 means no limit.
         #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
         #[serde(default, deny_unknown_fields)]
         pub struct Keys {
             $($(#[$doc])* $vis $key: $type,)*
-            $($(#[$later_doc])* $later_vis $later: $later_type,)*
         }
 
         impl Keys {
             fn or(self, default: Self) -> Self {
-                Self { $($key: self.$key.or(default.$key),)* $($later: self.$later.or(default.$later),)* }
-            }
-
-            fn has_mimir_settings(&self) -> bool {
-                [$(self.$later.is_some()),*].contains(&true)
+                Self { $($key: self.$key.or(default.$key),)* }
             }
         }
     };
 }
 
-keys! {{
+keys! {
     /// Maximum number of active series in one partition.
     pub series_limit: Option<u32>,
     pub max_global_series_per_user: Option<u64>,
@@ -105,7 +97,6 @@ keys! {{
     alertmanager_max_alerts_size_bytes: Option<usize>,
     alertmanager_receivers_firewall_block_private_addresses: Option<bool>,
     alertmanager_receivers_firewall_block_cidr_networks: Option<Networks>,
-} since MimirSettings {
     /// The `query_offset` of the uploaded groups that have none.
     ruler_evaluation_delay_duration: Option<PromDuration>,
     pub ruler_recording_rules_evaluation_enabled: Option<bool>,
@@ -125,15 +116,13 @@ keys! {{
     pub(super) otel_label_name_preserve_multiple_underscores: Option<bool>,
     pub otel_native_delta_ingestion: Option<bool>,
     pub(super) blocked_queries: Option<Arc<[BlockedQuery]>>,
-}}
+}
 
 /// A valid `limits.yml`, with the defaults filled in.
 #[derive(Debug, Default)]
 pub struct Limits {
     default: Keys,
     tenants: HashMap<TenantId, Keys>,
-    /// Whether it has keys that nodes of protocol version 6 reject.
-    pub has_new_keys: bool,
 }
 
 impl Keys {
@@ -229,10 +218,6 @@ impl Keys {
         }
         Ok(())
     }
-
-    fn has_new_keys(&self) -> bool {
-        Self { series_limit: None, ..self.clone() } != Self::default()
-    }
 }
 
 impl Limits {
@@ -249,7 +234,6 @@ impl Limits {
             return Err("tenants and overrides mean the same: use only one of them".to_owned());
         }
         default.check().map_err(|reason| format!("default: {reason}"))?;
-        let has_new_keys = overrides.is_some() || default.has_new_keys() || tenants.values().any(Keys::has_new_keys);
         let default = default.or(Self::of_flags(series_limit).default);
         let tenant = |(name, keys): (String, Keys)| {
             let tenant = tenant_ids::in_document(&name).map_err(|error| format!("tenant {name:?}: {error}"))?;
@@ -258,26 +242,11 @@ impl Limits {
             Ok((tenant, keys))
         };
         let tenants = overrides.unwrap_or(tenants).into_iter().map(tenant).collect::<Result<_, String>>()?;
-        Ok(Self { default, tenants, has_new_keys })
-    }
-
-    /// Returns whether it has keys that nodes without `Feature::MimirSettings` reject.
-    pub(super) fn has_mimir_settings(&self) -> bool {
-        self.tenants.values().chain([&self.default]).any(Keys::has_mimir_settings)
+        Ok(Self { default, tenants })
     }
 
     pub(super) fn of(&self, tenant: &TenantId) -> Keys {
         self.tenants.get(tenant).unwrap_or(&self.default).clone()
-    }
-
-    pub(super) fn has_blocking_conditions(&self) -> bool {
-        let mut lists = self.tenants.values().chain([&self.default]).filter_map(|keys| keys.blocked_queries.as_deref());
-        lists.any(|list| list.iter().any(BlockedQuery::has_conditions))
-    }
-
-    pub(super) fn has_source_keys(&self) -> bool {
-        let has = |it: &Keys| it.source_label.is_some() || it.source_late_after.is_some() || it.max_sources.is_some();
-        self.tenants.values().chain([&self.default]).any(has)
     }
 
     /// Returns the shortest interval at which sources are reported, or `None` if no tenant has a `source_label`.
@@ -288,10 +257,6 @@ impl Limits {
 
     pub(super) fn source_settings(&self, tenant: &TenantId) -> Option<ha::SourceSettings> {
         self.tenants.get(tenant).unwrap_or(&self.default).source_settings()
-    }
-
-    pub(super) fn limits_rule_alerts(&self) -> bool {
-        self.tenants.values().chain([&self.default]).any(|keys| keys.ruler_max_alerts_size_bytes.is_some())
     }
 
     pub(super) fn series(&self) -> SeriesLimits {
@@ -334,14 +299,6 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_older_nodes_reject_are_noticed() {
-        let has_new_keys = |text| Limits::read(text, Some(7)).unwrap().has_new_keys;
-        assert!(!has_new_keys("default: {series_limit: 1}\ntenants: {a: {series_limit: 2}}"));
-        let new = ["overrides: {}", "default: {request_rate: 0}", "tenants: {a: {max_total_query_length: 1d}}"];
-        assert!(new.into_iter().all(has_new_keys));
-    }
-
-    #[test]
     fn an_error_names_its_location() {
         for (text, expected) in [
             ("tenants:\n  a: {series: 5}\n", "line 2"),
@@ -379,7 +336,7 @@ mod tests {
     fn ha_settings_are_checked_together_with_their_defaults() {
         let read =
             |keys: &str| Limits::read(&format!("default: {{ha_replica_label: r}}\ntenants: {{a: {{{keys}}}}}"), None);
-        assert!(read("ha_cluster_label: __replica__").unwrap().has_new_keys);
+        assert!(read("ha_cluster_label: __replica__").is_ok());
         for keys in [
             "ha_cluster_label: r",
             "ha_replica_label: __name__",

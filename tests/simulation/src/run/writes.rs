@@ -222,7 +222,7 @@ async fn append_as_scrape(
 ) -> Result<Option<BTreeMap<Key, RejectReason>>, AppendError> {
     let router = server.node.router();
     let keys: Vec<Key> = samples.keys().copied().collect();
-    let Some(first) = keys.first().filter(|_| router.stores_whole_scrapes()) else { return Ok(None) };
+    let Some(first) = keys.first() else { return Ok(None) };
     let empty = SampleBatch { tenant: tenant_id(first.sender.tenant), ..SampleBatch::default() };
 
     let fresh = keys.iter().map(|key| FreshSample { labels: labels(key), sample: Sample { ts: key.ts, value: 0.0 } });

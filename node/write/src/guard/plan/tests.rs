@@ -11,8 +11,8 @@ fn report(limit_bytes: u64, partitions: &[(u16, u64)]) -> Report {
     Report { limit_bytes, partitions: partitions.iter().copied().collect(), ..Report::default() }
 }
 
-fn ceilings(plan: &Plan) -> Vec<Option<Ceiling>> {
-    (0..plan.allowances.len()).map(|partition| plan.ceiling(partition, &tenant("t"))).collect()
+fn ceilings(plan: &Plan) -> Vec<Option<u64>> {
+    (0..plan.allowances.len()).map(|partition| plan.ceiling(partition)).collect()
 }
 
 /// Returns the plan of one partition at `percent` of the budget, in which the metric `m` of tenant `t` and the whole of
@@ -37,8 +37,7 @@ fn the_ceilings_share_the_room_of_the_smallest_replica() {
     let plan = Plan::of(&[&[A, B], &[A, B], &[A], &[NodeId(3)]], &[(A, &large), (B, &small)]);
     let of_small = (830 - 400) / 2;
     let of_large = (83_000 - 1_100) / 3;
-    let bytes = |bytes| Some(Ceiling::Bytes(bytes));
-    assert_eq!(ceilings(&plan), [bytes(300 + of_small), bytes(100 + of_small), bytes(700 + of_large), None]);
+    assert_eq!(ceilings(&plan), [Some(300 + of_small), Some(100 + of_small), Some(700 + of_large), None]);
     assert_eq!(plan.ratio(), 0.4);
 }
 
@@ -48,7 +47,7 @@ fn a_follower_that_lags_or_is_down_is_judged_by_its_expected_usage() {
         let plan = Plan::of(&[&[A, B], &[A]], &[(A, &report(100_000, &[(0, 960), (1, 5)])), (B, &small)]);
         assert_eq!(plan.refusal(0, &tenant("t"), "m"), Some(Scope::All));
         assert_eq!(plan.refusal(1, &tenant("t"), "m"), None, "the small node has no replica of this partition");
-        assert_eq!(ceilings(&plan)[0], Some(Ceiling::Bytes(990)), "essential series still have room");
+        assert_eq!(ceilings(&plan)[0], Some(990), "essential series still have room");
     }
 }
 
@@ -86,16 +85,4 @@ fn an_offender_is_named_only_to_its_own_tenant() {
     let notice = plan_at(81, false).notice(&tenant("v")).unwrap();
     assert_eq!(notice, "Memory is short: new series of another tenant are refused.");
     assert_eq!(plan_at(69, false).notice(&tenant("t")), None);
-}
-
-#[test]
-fn in_a_cluster_with_older_nodes_the_ceiling_is_a_series_limit() {
-    let measure = |previous: &Plan, counts| {
-        let mut plan = Plan::of(&[&[A, B], &[B]], &[(A, &report(100 * SERIES_BYTES, &[(0, 13 * SERIES_BYTES)]))]);
-        plan.count_series(previous, [(0, counts)].into_iter());
-        plan
-    };
-    let first = measure(&Plan::default(), Some(HashMap::from([(tenant("t"), 20)])));
-    assert_eq!(ceilings(&first), [Some(Ceiling::Series(20 + 70)), None]);
-    assert_eq!(ceilings(&measure(&first, None)), ceilings(&first));
 }

@@ -88,8 +88,7 @@ pub(crate) fn owner(term: u64) -> WriterTerm {
 pub(crate) fn rule() -> SealRule {
     SealRule {
         block_ms: BLOCK_MS,
-        out_of_order_window_ms: 10_000,
-        in_order_slack_ms: 0,
+        in_order_slack_ms: 10_000,
         grace_ms: 1_000,
         idle_grace_ms: 0,
         idle: true,

@@ -29,8 +29,6 @@ pub struct HeadExtent {
 pub struct SealRule {
     /// Width of a block; blocks are aligned to the epoch. Default 2 h.
     pub block_ms: i64,
-    /// The out-of-order window, if sealing has to wait for it because late heads cannot be used. Default 1 h.
-    pub out_of_order_window_ms: i64,
     /// How far in-order samples may be behind, regardless of the out-of-order window. The default is what the head
     /// accepts, 1 h.
     pub in_order_slack_ms: i64,
@@ -54,7 +52,7 @@ pub struct SealRule {
 impl SealRule {
     /// Returns how far the newest sample must be past the end of a block to close it.
     fn seal_delay_ms(&self) -> i64 {
-        self.out_of_order_window_ms.max(self.in_order_slack_ms).saturating_add(self.grace_ms)
+        self.in_order_slack_ms.saturating_add(self.grace_ms)
     }
 
     /// Returns how far the wall clock must be past the end of a block to close it in an idle head.
@@ -67,7 +65,6 @@ impl Default for SealRule {
     fn default() -> Self {
         Self {
             block_ms: 7_200_000,
-            out_of_order_window_ms: 3_600_000,
             in_order_slack_ms: IN_ORDER_SLACK_MS,
             grace_ms: 300_000,
             idle_grace_ms: 24 * 3_600_000,
@@ -130,8 +127,7 @@ mod tests {
 
     const RULE: SealRule = SealRule {
         block_ms: 100,
-        out_of_order_window_ms: 50,
-        in_order_slack_ms: 0,
+        in_order_slack_ms: 50,
         grace_ms: 10,
         idle_grace_ms: 0,
         idle: true,
@@ -189,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_block_stays_open_for_all_that_the_head_would_take() {
-        let rule = SealRule { in_order_slack_ms: 200, out_of_order_window_ms: 0, ..RULE };
+        let rule = SealRule { in_order_slack_ms: 200, ..RULE };
         assert_eq!(block_starts(&extent(10, 309, i64::MIN), &rule, 0), [0; 0]);
         assert_eq!(block_starts(&extent(10, 310, i64::MIN), &rule, 0), [0]);
     }

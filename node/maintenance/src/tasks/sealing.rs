@@ -210,8 +210,7 @@ impl PartitionPass<'_> {
         let head = (partition, tenant.clone());
         let now = clock.monotonic();
 
-        let mut rule =
-            SealRule { block_ms, out_of_order_window_ms: 0, settled_ms: clock.settled_ms(), ..SealRule::default() };
+        let mut rule = SealRule { block_ms, settled_ms: clock.settled_ms(), ..SealRule::default() };
         rule.grace_ms += seal_delay_ms(block_ms, partition, local.cluster.partitions());
         let quiet = idle.lock().unchanged_for(head.clone(), extent.and_then(|extent| extent.max_ts), now);
         rule.idle = quiet.as_millis() as i64 >= rule.idle_seal_delay_ms();

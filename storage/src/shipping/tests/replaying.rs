@@ -125,7 +125,7 @@ async fn no_sample_is_too_old_even_if_blocks_are_closed_during_the_replay() {
     let restored = leader.node.peer();
     let apply_and_close = |command: Bytes| {
         let response = restored.partition.apply(&command);
-        let rule = SealRule { block_ms: 60_000, out_of_order_window_ms: 0, ..SealRule::default() };
+        let rule = SealRule { block_ms: 60_000, ..SealRule::default() };
         let extent = restored.partition.extent(&tenant()).unwrap();
         let from_floor = crate::head::HeadExtent { dropped_until_ms: extent.sealed_until_ms, ..extent };
         if let Some(block) = closed_blocks(&from_floor, &rule, 0).last() {

@@ -79,15 +79,15 @@ pub(crate) fn labels(pairs: &[LabelPair]) -> Labels {
 }
 
 impl Command {
-    /// Encodes the command as every release applies it. A failed push is then recorded even if the groups are full.
+    /// Encodes the command so that a failed push is recorded only if the groups have room for it.
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_with(false)
+        self.encode_with(true)
     }
 
-    /// Encodes the command so that a failed push is recorded only if the groups have room for it. Replicas before
-    /// protocol version 7 would ignore this and diverge.
-    pub fn encode_bounded(&self) -> Vec<u8> {
-        self.encode_with(true)
+    /// Encodes the command as releases before protocol version 7 did.
+    #[cfg(test)]
+    pub(crate) fn encode_unbounded(&self) -> Vec<u8> {
+        self.encode_with(false)
     }
 
     fn encode_with(&self, bounds_failure: bool) -> Vec<u8> {
@@ -104,7 +104,7 @@ impl Command {
         bytes
     }
 
-    /// Returns the command, and whether it was encoded by [`Self::encode_bounded`].
+    /// Returns the command, and whether its failure is recorded only if the groups have room for it.
     pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, bool)> {
         let message = CommandMessage::decode(bytes.strip_prefix(&[RecordKind::PushedMetrics as u8])?).ok()?;
         let CommandMessage { at_ns, change, group, families, bounds_failure } = message;

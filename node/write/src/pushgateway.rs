@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::proposer::ProposeError;
-use pharos_model::{Feature, NodeId, PartitionId};
+use pharos_model::{NodeId, PartitionId};
 use pharos_pushgateway::{Command, GROUPS_BYTES_MAX, Groups, PushResult};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::{Handlers, Raw, client, rejected};
@@ -28,8 +28,6 @@ const WRITE_MAX: Duration = Duration::from_secs(10);
 /// The reason why a request has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum PushError {
-    #[error("not all nodes of the cluster support pushed metrics yet: upgrade them all to this release")]
-    OldNodes,
     #[error("the metrics were not stored: {0}")]
     Propose(#[from] ProposeError),
     #[error("cannot decode the result of the push")]
@@ -53,14 +51,9 @@ impl Pushgateway {
     /// Commits a command. When this returns, the command is on disk on a quorum of replicas and is visible through
     /// every node.
     pub async fn push(&self, command: &Command) -> Result<PushResult, PushError> {
-        if !self.local.cluster.supports(Feature::PushedMetrics) {
-            return Err(PushError::OldNodes);
-        }
         // A retry is safe, because pushing the same metrics again changes only the push time.
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
-        let is_bounded = self.local.cluster.supports(Feature::BoundedPushFailures);
-        let record = if is_bounded { command.encode_bounded() } else { command.encode() };
-        let response = self.local.cluster.propose(PARTITION, Bytes::from(record), sending).await?;
+        let response = self.local.cluster.propose(PARTITION, Bytes::from(command.encode()), sending).await?;
         PushResult::decode(&response).ok_or(PushError::InvalidResponse)
     }
 

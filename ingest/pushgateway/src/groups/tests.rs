@@ -217,17 +217,17 @@ fn failed_pushes_do_not_grow_the_groups_beyond_their_limit() {
     };
     let groups = Groups::default();
     for job in 0..25 {
-        assert!(matches!(groups.apply(&failure(job).encode_bounded()), PushResult::Refused(_)));
+        assert!(matches!(groups.apply(&failure(job).encode()), PushResult::Refused(_)));
     }
     assert_eq!(groups.size().0, 20);
     assert!(groups.size().1 <= GROUPS_BYTES_MAX);
-    groups.apply(&failure(25).encode());
+    groups.apply(&failure(25).encode_unbounded());
     assert_eq!(groups.size().0, 21, "a record of an older release is applied as that release applies it");
 }
 
 #[test]
 fn the_bound_on_failures_is_field_5_of_a_record() {
     let command = Command { at_ns: 1, change: Change::Wipe };
-    assert_eq!(command.encode(), [130, 0x08, 1, 0x10, 4]);
-    assert_eq!(command.encode_bounded(), [130, 0x08, 1, 0x10, 4, 0x28, 1]);
+    assert_eq!(command.encode_unbounded(), [130, 0x08, 1, 0x10, 4]);
+    assert_eq!(command.encode(), [130, 0x08, 1, 0x10, 4, 0x28, 1]);
 }

@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, join_all};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::regex::RegexError;
-use pharos_model::{Feature, Matcher, NodeId, PartitionId, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Matcher, NodeId, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_remote_write::position::{Behind, Position, Recipient, Record, Verdict};
 use pharos_remote_write::source::{Selection, SeriesBatch, SeriesExemplars, SeriesSamples, Source, SourceError};
 use pharos_replica::local_partitions::LocalPartitions;
@@ -67,10 +67,6 @@ impl SentRequest {
 }
 
 impl Source for LedPartitions {
-    fn is_in_force(&self) -> bool {
-        self.local.cluster.supports(Feature::RemoteWriteRecords)
-    }
-
     fn led(&self) -> BTreeSet<PartitionId> {
         self.local.cluster.led_partitions()
     }

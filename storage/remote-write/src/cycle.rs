@@ -126,10 +126,6 @@ impl Runner {
     /// Sends the next time range of samples from each partition that this node leads. Returns whether a backlog
     /// remains.
     async fn cycle(&mut self) -> bool {
-        if !self.source.is_in_force() {
-            return false;
-        }
-
         let begun = Instant::now();
         let led = self.source.led();
         self.sent.retain(|partition, _| led.contains(partition));
@@ -411,7 +407,7 @@ impl Runner {
 async fn begin_new_partitions(source: Arc<dyn Source>, clock: Arc<dyn Clock>, recipient: Recipient) {
     loop {
         sleep(POLL_INTERVAL).await;
-        for partition in source.led().into_iter().filter(|_| source.is_in_force()) {
+        for partition in source.led() {
             if !source.recipients(partition).contains(&recipient) {
                 let change = Change::Begin { watermark_ms: clock.now_ms() };
                 // The next check repeats a command that has failed.

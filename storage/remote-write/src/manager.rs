@@ -149,7 +149,7 @@ impl Shared {
                 let clock = Arc::clone(&shared.clients.context.clock);
                 let sender =
                     Arc::new(Sender::new(of.clone(), metrics, shared.origin.metadata.clone(), Arc::clone(&clock)));
-                let metadata = send_metadata(Arc::clone(&sender), Arc::clone(&shared.source));
+                let metadata = send_metadata(Arc::clone(&sender));
                 let runner = Runner::new(Arc::clone(&shared.source), sender, clock, shared.origin.tenant.clone());
                 let running = runner.run(token.clone());
                 Box::pin(async move {

@@ -9,18 +9,11 @@ use tokio::time::sleep;
 
 use crate::encode::encode_metadata;
 use crate::sender::Sender;
-use crate::source::Source;
 
-/// How often to check whether the sending of samples has been enabled.
-const ENABLED_POLL_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Provides metadata to a destination at the configured interval, once the sending of samples is enabled.
-pub(crate) async fn send_metadata(sender: Arc<Sender>, source: Arc<dyn Source>) {
+/// Provides metadata to a destination at the configured interval.
+pub(crate) async fn send_metadata(sender: Arc<Sender>) {
     let config = Arc::clone(&sender.destination.config);
     let metadata_config = &config.metadata_config;
-    while !source.is_in_force() {
-        sleep(ENABLED_POLL_INTERVAL).await;
-    }
 
     loop {
         match sender.message() {

@@ -18,9 +18,6 @@ pub struct SourceError(pub String);
 
 /// The partitions that this node leads. Implemented by the node, and by tests in memory.
 pub trait Source: fmt::Debug + Send + Sync {
-    /// Returns whether every node supports this crate's Raft log records.
-    fn is_in_force(&self) -> bool;
-
     fn led(&self) -> BTreeSet<PartitionId>;
 
     /// Returns how far the partition has been sent to a destination. On return, everything that was acknowledged before

@@ -78,10 +78,6 @@ impl Memory {
 }
 
 impl Source for Memory {
-    fn is_in_force(&self) -> bool {
-        true
-    }
-
     fn led(&self) -> BTreeSet<PartitionId> {
         self.led.lock().clone()
     }

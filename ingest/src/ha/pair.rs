@@ -247,23 +247,22 @@ impl Pair {
         ts <= self.current.until_ms
     }
 
+    #[cfg(test)]
     pub(super) fn is_owner(&self, replica: &str, ts: TimestampMs) -> bool {
         let mut slices = std::iter::once(&self.current).chain(&self.earlier);
         slices.any(|slice| (slice.from_ms..=slice.until_ms).contains(&ts) && slice.replica == replica)
     }
 
     pub(super) fn needs_renewal(&self, claim: &Claim) -> bool {
+        if claim.replica != self.current.replica {
+            return false;
+        }
+        let (Some(report), Some(progress)) = (&claim.report, &self.progress) else { return true };
+
         let has_passed = |from: i64, to: i64| to >= from.saturating_add_unsigned(claim.renewal_interval_ms());
-        claim.replica == self.current.replica
-            && match (&claim.report, &self.progress) {
-                (None, _) => has_passed(self.current.until_ms, claim.until_ms()),
-                (Some(_), None) => true,
-                (Some(report), Some(progress)) => {
-                    has_passed(progress.reached_ms, report.reached_ms)
-                        || report.reached_ms > progress.reached_ms && has_passed(self.renewed_ms, claim.now_ms)
-                        || progress.lacks_scrape(report)
-                }
-            }
+        has_passed(progress.reached_ms, report.reached_ms)
+            || report.reached_ms > progress.reached_ms && has_passed(self.renewed_ms, claim.now_ms)
+            || progress.lacks_scrape(report)
     }
 
     pub(super) fn has_expired(&self, now_ms: TimestampMs) -> bool {

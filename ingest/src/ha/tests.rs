@@ -1,3 +1,4 @@
+mod old_node;
 mod progress;
 mod simulation;
 
@@ -13,6 +14,7 @@ use pharos_model::clock::ManualClock;
 use pharos_model::{Clock, TenantId};
 use prometheus::Registry;
 
+use self::old_node::OldNode;
 use super::pair::IDLE_MS;
 use super::{ElectionLog, Elections, Sent, Settings, Tracker, Treatment, Verdict};
 
@@ -23,13 +25,6 @@ pub(crate) struct MemoryLog {
     records: AtomicUsize,
     pub(super) is_down: AtomicBool,
     loses_responses: AtomicBool,
-    has_old_nodes: bool,
-}
-
-impl MemoryLog {
-    fn of_format_1() -> Arc<Self> {
-        Arc::new(Self { has_old_nodes: true, ..Self::default() })
-    }
 }
 
 impl ElectionLog for MemoryLog {
@@ -39,10 +34,6 @@ impl ElectionLog for MemoryLog {
         let response = (!self.is_down.load(Ordering::Relaxed)).then(|| Bytes::from(self.elections.apply(&record)));
         let response = response.filter(|_| !self.loses_responses.load(Ordering::Relaxed));
         ready(response.ok_or(AppendError::Timeout(timeout))).boxed()
-    }
-
-    fn accepts_reports(&self) -> bool {
-        !self.has_old_nodes
     }
 }
 
@@ -85,7 +76,7 @@ impl Node {
         let fate = |(series, ts): &(u64, i64)| match &verdict {
             Ok(Verdict::Refused(_)) => Refused,
             Ok(Verdict::Undecided) | Err(_) => Retried,
-            Ok(verdict) => match verdict.treatment(replica, hash(*series), *ts, i64::MAX) {
+            Ok(verdict) => match verdict.treatment(hash(*series), *ts, i64::MAX) {
                 Treatment::Store => Kept,
                 Treatment::Continue => KeptIfNewest,
                 Treatment::Drop => Dropped,
@@ -106,7 +97,7 @@ impl Node {
 
 #[test]
 fn the_standby_takes_over_after_the_timeout_from_the_end_of_the_slice() {
-    let node = Node::new(&MemoryLog::of_format_1(), 0);
+    let node = OldNode::new(&Arc::default(), 0);
     assert_eq!(
         [node.send("c", "a", 0), node.send("c", "b", 15_000), node.send("c", "b", 15_001)],
         [Kept, Dropped, Retried]
@@ -118,8 +109,8 @@ fn the_standby_takes_over_after_the_timeout_from_the_end_of_the_slice() {
 
 #[test]
 fn a_healthy_pair_needs_few_records_and_outlasts_an_outage_of_the_log() {
-    let log = MemoryLog::of_format_1();
-    let node = Node::new(&log, 0);
+    let log = Arc::new(MemoryLog::default());
+    let node = OldNode::new(&log, 0);
     for ts in (0..60_000).step_by(100) {
         assert_eq!([node.after(100).send("c", "a", ts), node.send("c", "b", ts + 9_000)], [Kept, Dropped]);
     }
@@ -133,20 +124,20 @@ fn a_healthy_pair_needs_few_records_and_outlasts_an_outage_of_the_log() {
 
 #[test]
 fn a_clock_that_was_far_ahead_does_not_prevent_a_failover() {
-    let log = MemoryLog::of_format_1();
-    assert_eq!(Node::new(&log, i64::MAX / 2).send("c", "a", 0), Kept);
-    let node = Node::new(&log, 0);
+    let log = Arc::new(MemoryLog::default());
+    assert_eq!(OldNode::new(&log, i64::MAX / 2).send("c", "a", 0), Kept);
+    let node = OldNode::new(&log, 0);
     assert_eq!([node.send("c", "b", 20_000), node.after(30_000).send("c", "b", 20_000)], [Retried, Kept]);
 }
 
 #[test]
 fn idle_pairs_make_room_and_a_deleted_tenant_leaves_nothing() {
-    let log = MemoryLog::of_format_1();
-    let node = Node::new(&log, 0);
+    let log = Arc::new(MemoryLog::default());
+    let node = OldNode::new(&log, 0);
     assert_eq!(["x", "y", "z"].map(|cluster| node.send(cluster, "a", 0)), [Kept, Kept, Refused]);
-    assert_eq!(node.send("x", &"r".repeat(257), 0), Refused);
+    assert_eq!(Node::new(&log, 0).send("x", &"r".repeat(257), 0), Refused);
     assert_eq!(node.after(IDLE_MS).send("x", "b", 0), Dropped, "the slices stay while there is room");
-    assert_eq!(node.clusters(), ["x"]);
+    assert_eq!(Node::new(&log, IDLE_MS).clusters(), ["x"]);
     assert_eq!(["z", "y"].map(|cluster| node.send(cluster, "a", 0)), [Kept, Refused]);
     log.elections.drop_tenant(&TenantId::anonymous());
     assert!(log.elections.encode().is_empty());
@@ -158,6 +149,6 @@ fn the_record_and_the_state_of_protocol_7_are_read() {
     let elections = Elections::decode(include_bytes!("tests/state-7.bin")).unwrap();
     assert!(elections.apply(&record[..record.len() - 1]).is_empty());
     elections.apply(record);
-    let node = Node::new(&Arc::new(MemoryLog { elections, has_old_nodes: true, ..MemoryLog::default() }), 0);
+    let node = OldNode::new(&Arc::new(MemoryLog { elections, ..MemoryLog::default() }), 0);
     assert_eq!([15_000, 15_001, 50_000, 50_001].map(|ts| node.send("c", "a", ts)), [Kept, Dropped, Dropped, Kept]);
 }

@@ -34,9 +34,6 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 pub trait ElectionLog: fmt::Debug + Send + Sync {
     /// Commits a record, possibly more than once, and returns the response of the tenant's `Elections`.
     fn commit(&self, tenant: &TenantId, record: Bytes, timeout: Duration) -> BoxFuture<'_, Result<Bytes, AppendError>>;
-
-    /// Returns whether all nodes can apply claims of format 2.
-    fn accepts_reports(&self) -> bool;
 }
 
 /// What happens to the samples of one replica in a request.
@@ -49,8 +46,6 @@ pub(crate) enum Verdict {
         present: RangeInclusive<TimestampMs>,
     },
     Standby,
-    /// The slices tell the owner of each sample, as in format 1.
-    BySlices(Arc<Pair>),
     /// The elected replica may have failed. The sender has to retry.
     Undecided,
     Refused(String),
@@ -68,25 +63,23 @@ pub(crate) enum Treatment {
 impl Verdict {
     /// Returns the verdict on a claim by the state of its pair, which has applied it or does not need to.
     fn of(pair: &Arc<Pair>, claim: &Claim) -> Self {
-        match claim.report {
-            None if pair.covers(claim.newest_ms) => Self::BySlices(Arc::clone(pair)),
-            Some(_) if pair.current.replica == claim.replica => {
-                let with_lead = |ms: TimestampMs| ms.saturating_add_unsigned(claim.lead_max_ms());
-                let present = with_lead(pair.elected_ms)..=with_lead(claim.now_ms);
-                Self::Elected { pair: Arc::clone(pair), present }
-            }
-            Some(_) if pair.may_be_waiting() || pair.is_duplicate(claim) => Self::Standby,
-            _ => Self::Undecided,
+        if pair.current.replica == claim.replica {
+            let with_lead = |ms: TimestampMs| ms.saturating_add_unsigned(claim.lead_max_ms());
+            let present = with_lead(pair.elected_ms)..=with_lead(claim.now_ms);
+            Self::Elected { pair: Arc::clone(pair), present }
+        } else if pair.may_be_waiting() || pair.is_duplicate(claim) {
+            Self::Standby
+        } else {
+            Self::Undecided
         }
     }
 
     /// `series` is the hash of the sample's series, and `newest_ms` is the newest timestamp of that in the request.
-    pub(crate) fn treatment(&self, replica: &str, series: u64, ts: TimestampMs, newest_ms: TimestampMs) -> Treatment {
+    pub(crate) fn treatment(&self, series: u64, ts: TimestampMs, newest_ms: TimestampMs) -> Treatment {
         match self {
             Self::Elected { present, .. } if present.contains(&ts) && present.contains(&newest_ms) => Treatment::Store,
             Self::Elected { pair, .. } if pair.may_overlap(series, ts, newest_ms) => Treatment::Continue,
             Self::Elected { .. } => Treatment::Store,
-            Self::BySlices(pair) if pair.is_owner(replica, ts) => Treatment::Store,
             _ => Treatment::Drop,
         }
     }
@@ -102,14 +95,6 @@ impl Verdict {
             Self::Elected { pair, .. } => pair.delta_source(),
             Self::Standby => DeltaOrigin::STANDBY,
             _ => 0,
-        }
-    }
-
-    /// An exemplar has the time of the target's clock, which may be beyond all slices.
-    pub(crate) fn keeps_exemplar(&self, replica: &str, ts: TimestampMs) -> bool {
-        match self {
-            Self::BySlices(pair) => pair.is_owner(replica, ts.min(pair.current.until_ms)),
-            other => matches!(other, Self::Elected { .. }),
         }
     }
 }
@@ -177,7 +162,7 @@ impl Tracker {
             now_ms: self.clock.now_ms(),
             failover_timeout_ms: settings.failover_timeout_ms,
             clusters_max: settings.clusters_max,
-            report: self.log.accepts_reports().then(|| report(sent, settings)),
+            report: Some(report(sent, settings)),
         };
 
         match self.cached(tenant, cluster).filter(|pair| can_decide(pair, &claim)) {
@@ -262,10 +247,10 @@ fn report(sent: &Sent, settings: &Settings) -> Report {
 
 /// Returns whether a cached pair, which may be outdated, is enough to decide about a claim.
 fn can_decide(pair: &Pair, claim: &Claim) -> bool {
-    match claim.report {
-        None => pair.covers(claim.newest_ms),
-        Some(_) if pair.current.replica == claim.replica => pair.expects(claim) && !pair.has_timed_out(claim),
-        Some(_) => pair.is_duplicate(claim) && !pair.may_be_waiting(),
+    if pair.current.replica == claim.replica {
+        pair.expects(claim) && !pair.has_timed_out(claim)
+    } else {
+        pair.is_duplicate(claim) && !pair.may_be_waiting()
     }
 }
 

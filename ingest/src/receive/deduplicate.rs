@@ -85,13 +85,12 @@ impl HaPart {
         if ts > self.ts_max {
             return Some(Pass::Rest);
         }
-        let replica = &self.survey.senders[series.sender].replica;
         let verdict = &self.verdicts[series.sender];
         // Only the head can tell whether another server has counted a delta.
         if self.is_delta && matches!(verdict, Verdict::Standby) {
             return Some(Pass::StandbyDeltas);
         }
-        match verdict.treatment(replica, series.hash, ts, series.newest_ms) {
+        match verdict.treatment(series.hash, ts, series.newest_ms) {
             Treatment::Continue if !self.is_delta => Some(Pass::Continuations),
             Treatment::Continue | Treatment::Store => Some(Pass::Rest),
             Treatment::Drop => None,
@@ -100,7 +99,6 @@ impl HaPart {
 
     /// Copies the fields of a series that remain to `out`. Returns whether a sample or an exemplar is among them.
     fn filter(&mut self, series: &HaSeries, out: &mut Vec<u8>) -> Result<bool, WireError> {
-        let replica = self.survey.senders[series.sender].replica.as_str();
         let mut fields = Reader::within(&self.body, series.fields.start, series.fields.end);
         let mut has_data = false;
         while let Some(tag) = fields.tag()? {
@@ -124,8 +122,8 @@ impl HaPart {
                     self.rejections.add(HA_CLUSTER, usize::from(tag.field != EXEMPLARS), || reason.clone(), name);
                     false
                 }
-                (Some(ts), verdict) if tag.field == EXEMPLARS => {
-                    let is_kept = verdict.keeps_exemplar(replica, ts);
+                (Some(_), verdict) if tag.field == EXEMPLARS => {
+                    let is_kept = matches!(verdict, Verdict::Elected { .. });
                     self.dropped.exemplars += usize::from(!is_kept);
                     is_kept
                 }

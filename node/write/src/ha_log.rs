@@ -9,7 +9,7 @@ use pharos_append::AppendError;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node::RaftNode;
 use pharos_ingest::ha::ElectionLog;
-use pharos_model::{Feature, TenantId, partition};
+use pharos_model::{TenantId, partition};
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -21,17 +21,10 @@ impl ElectionLog for HomePartitions {
         let home = partition::home_of(tenant, self.0.cluster().partitions);
         let unavailable = |reason: String| AppendError::Unavailable { reason, retry_after: RETRY_AFTER };
         Box::pin(async move {
-            if !self.0.supports(Feature::HaElections) {
-                return Err(unavailable("nodes of an older release do not know HA pairs: upgrade all nodes".into()));
-            }
             // A retry is safe, because a repeated claim reports nothing new.
             let sending = SendOptions { linger: Duration::ZERO, timeout, repeat: OnUnknownOutcome::Retry };
             let response = self.0.propose(home, record, sending).await;
             response.map_err(|error| unavailable(format!("the HA pairs and sources in partition {home}: {error}")))
         })
-    }
-
-    fn accepts_reports(&self) -> bool {
-        self.0.supports(Feature::HaProgress)
     }
 }

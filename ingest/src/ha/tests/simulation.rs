@@ -1,9 +1,10 @@
 //! Two servers send through three nodes in format 1, with lag, clock skew, crashes, an unreliable log and outdated caches.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Fate, MemoryLog, Node};
+use super::{Fate, MemoryLog, OldNode};
 
 const STEP_MS: i64 = 1_000;
 const FAULTY_STEPS: i64 = 900;
@@ -31,8 +32,8 @@ struct Server {
 /// Returns the server of each stored timestamp.
 fn run(seed: u64, interval_ms: i64) -> BTreeMap<i64, &'static str> {
     let mut random = Random(seed);
-    let log = MemoryLog::of_format_1();
-    let nodes = [(); 3].map(|()| Node::new(&log, random.below(10_000)));
+    let log = Arc::new(MemoryLog::default());
+    let nodes = [(); 3].map(|()| OldNode::new(&log, random.below(10_000)));
     let mut servers = ["a", "b"].map(|name| Server {
         name,
         skew_ms: random.below(20) * STEP_MS,

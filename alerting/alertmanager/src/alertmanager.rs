@@ -74,10 +74,6 @@ pub trait Peers: fmt::Debug + Send + Sync {
     fn alive_peers(&self) -> BTreeSet<NodeId>;
     /// Returns the number of cluster members, including this node.
     fn members(&self) -> usize;
-    /// Returns whether all members support the lease protocol.
-    fn support_leases(&self) -> bool;
-    /// Returns whether all members understand [`PeerMessage::Unchanged`].
-    fn know_digests(&self) -> bool;
     /// Sends encoded messages to a peer. On success, the peer has received them.
     async fn send(&self, to: NodeId, messages: Bytes) -> Result<(), String>;
     /// Makes a peer call [`Alertmanager::save`]. On success, all that it has received is on its disk.
@@ -324,8 +320,7 @@ fn context(peers: &dyn Peers, clock: &dyn Clock, is_passive: bool) -> Context {
         monotonic: clock.monotonic(),
         alive_peers: Arc::new(peers.alive_peers()),
         members: peers.members(),
-        acquires_no_leases: is_passive || !peers.support_leases(),
-        knows_digests: peers.know_digests(),
+        acquires_no_leases: is_passive,
     }
 }
 

@@ -77,11 +77,8 @@ pub struct Context {
     pub alive_peers: Arc<BTreeSet<NodeId>>,
     /// The number of cluster members, including this node.
     pub members: usize,
-    /// Whether leases are disabled, because this node is within its start delay or is shutting down, or because not
-    /// all nodes support the lease protocol yet.
+    /// Whether leases are disabled, because this node is within its start delay or is shutting down.
     pub acquires_no_leases: bool,
-    /// Whether all nodes understand digests of a rule group's alerts.
-    pub knows_digests: bool,
 }
 
 /// An action for the caller to execute. Commands must be executed in order.

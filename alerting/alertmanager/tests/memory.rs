@@ -51,14 +51,7 @@ unsafe impl GlobalAlloc for Counting {
 
 fn context(second: i64) -> Context {
     let monotonic = Duration::from_secs(second as u64);
-    Context {
-        now: second * 1000,
-        monotonic,
-        alive_peers: Arc::default(),
-        members: 1,
-        acquires_no_leases: false,
-        knows_digests: true,
-    }
+    Context { now: second * 1000, monotonic, alive_peers: Arc::default(), members: 1, acquires_no_leases: false }
 }
 
 fn post(dispatcher: &mut Dispatcher, second: i64) {

@@ -13,8 +13,7 @@ use pharos_alertmanager::dispatch::Attempt;
 use pharos_alertmanager::matcher::display_all;
 use pharos_alertmanager::mute::silence::Silence;
 use pharos_append::{AppendError, FreshSample, SampleBatch, Sink};
-use pharos_cluster::node::RaftNode;
-use pharos_model::{Clock, Feature, LabelSet, NodeId, Sample, TenantId, metrics};
+use pharos_model::{Clock, LabelSet, NodeId, Sample, TenantId, metrics};
 use pharos_query::alert_history::events::{Notification, SilenceVersion};
 use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::time::{sleep, timeout};
@@ -41,8 +40,6 @@ pub(super) struct HistoryRecorder {
 struct Shared {
     node: NodeId,
     sink: Arc<dyn Sink>,
-    /// Tells which format all nodes can read. Without it, that is the newest.
-    cluster: Option<Arc<RaftNode>>,
     clock: Arc<dyn Clock>,
     /// A tenant has an entry for as long as a task stores its events.
     queues: Mutex<BTreeMap<TenantId, Queue>>,
@@ -63,7 +60,6 @@ impl HistoryRecorder {
     pub(super) fn new(
         node: NodeId,
         sink: Arc<dyn Sink>,
-        cluster: Option<Arc<RaftNode>>,
         clock: Arc<dyn Clock>,
         registry: &Registry,
     ) -> prometheus::Result<Self> {
@@ -78,16 +74,8 @@ impl HistoryRecorder {
             "Notifications and silences that the alert history lacks, because they were refused or its queue was full.",
         )?;
 
-        let shared = Shared {
-            node,
-            sink,
-            cluster,
-            clock,
-            queues: Mutex::default(),
-            tasks: TaskTracker::new(),
-            waiting_bytes,
-            lost,
-        };
+        let shared =
+            Shared { node, sink, clock, queues: Mutex::default(), tasks: TaskTracker::new(), waiting_bytes, lost };
         Ok(Self { tenant: TenantId::anonymous(), shared: Arc::new(shared) })
     }
 
@@ -167,10 +155,6 @@ impl HistoryRecorder {
 }
 
 impl AttemptObserver for HistoryRecorder {
-    fn needs_rule_labels(&self) -> bool {
-        self.shared.cluster.as_ref().is_none_or(|cluster| cluster.supports(Feature::AlertIdentities))
-    }
-
     fn attempted(&self, Attempt { integration_ref, message, .. }: &Attempt, is_delivered: bool) {
         for (status, alerts) in [("firing", &message.firing), ("resolved", &message.resolved)] {
             for (sent, own) in alerts.iter().flat_map(|alert| identities(alert).map(move |own| (&alert.labels, own))) {
@@ -237,7 +221,7 @@ mod tests {
     async fn events_outlast_an_outage_up_to_a_bound_and_do_not_hold_up_other_tenants() {
         let store = Arc::new(Store::default());
         let clock = Arc::new(ManualClock::at(0));
-        let recorder = HistoryRecorder::new(NodeId(1), store.clone(), None, clock, &Registry::new()).unwrap();
+        let recorder = HistoryRecorder::new(NodeId(1), store.clone(), clock, &Registry::new()).unwrap();
         let labels = LabelSet::from_pairs([("large", "x".repeat(TENANT_BYTES_MAX / 3))]);
         for ts in 1..=3 {
             recorder.record((labels.clone(), Sample { ts, value: 1.0 }));

@@ -61,8 +61,7 @@ impl HostContext {
             clouds: clouds(),
             firewall: None,
         };
-        let cluster = Some(node.cluster.clone());
-        let history = HistoryRecorder::new(node.id(), node.router().clone(), cluster, node.clock().clone(), registry)?;
+        let history = HistoryRecorder::new(node.id(), node.router().clone(), node.clock().clone(), registry)?;
         let storage_path = flags.node.storage_path.clone();
         let flags = flags.alertmanager.clone();
         Ok(Self { history: flags.records_history.then_some(history), node, flags, storage_path, external_url, sending })

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use pharos_alertmanager::alertmanager::Peers;
 use pharos_cluster::meta::MemberState;
-use pharos_cluster::node as cluster;
-use pharos_model::{Feature, NodeId, TenantId};
+use pharos_model::{NodeId, TenantId};
 use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::peers::{Empty, Raw};
@@ -62,7 +61,6 @@ struct ClusterPeers {
     tenant: Option<TenantId>,
     /// See [`Node::alerts_header`].
     header: Option<String>,
-    cluster: Arc<cluster::RaftNode>,
     locator: PartitionLocator,
     rejections: RejectionCounts,
 }
@@ -73,7 +71,6 @@ impl Node {
         Arc::new(ClusterPeers {
             header: tenant.as_ref().map(|tenant| self.alerts_header(tenant.as_str())),
             tenant,
-            cluster: Arc::clone(&self.cluster),
             locator: self.local.locator.clone(),
             rejections: RejectionCounts::default(),
         })
@@ -115,14 +112,6 @@ impl Peers for ClusterPeers {
         self.locator.topology.latest().storage_members().count().max(1)
     }
 
-    fn support_leases(&self) -> bool {
-        self.members() == 1 || self.cluster.supports(Feature::NotificationLeases)
-    }
-
-    fn know_digests(&self) -> bool {
-        self.cluster.supports(Feature::AlertDigests)
-    }
-
     async fn send(&self, to: u64, messages: Bytes) -> Result<(), String> {
         let to = NodeId(to);
         let peers = &**self.locator.peers();
@@ -146,9 +135,6 @@ impl Peers for ClusterPeers {
     }
 
     async fn save(&self, on: u64) -> Result<(), String> {
-        if !self.cluster.supports(Feature::AlertingRequests) {
-            return Err("not all nodes have been upgraded".to_owned());
-        }
         let of_tenant = self.tenant.as_ref().map(|tenant| AlertingRequest::SaveTenant(tenant.to_string()));
         let request = of_tenant.unwrap_or(AlertingRequest::Save);
         let saved = client::call(&**self.locator.peers(), NodeId(on), &request, RESPONSE_TIMEOUT).await;

@@ -33,7 +33,6 @@ impl Alertmanager {
             alive_peers: Arc::default(),
             members: 1,
             acquires_no_leases: false,
-            knows_digests: true,
         };
         let dispatcher = self.0.dispatcher.work(|dispatcher| dispatcher.without_alerts(&ctx));
         DryRun { dispatcher, alert_labels: self.0.alert_labels.read().clone(), ctx, collected_at: start_ms }

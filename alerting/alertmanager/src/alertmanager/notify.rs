@@ -69,8 +69,7 @@ pub async fn forward(batch: &AlertBatch, peers: &dyn Peers, now: TimestampMs) {
 impl Notifier for Alertmanager {
     fn notify(&self, batch: Arc<AlertBatch>) {
         let ctx = self.0.context();
-        let is_recorded = self.0.observer.as_ref().is_some_and(|observer| observer.needs_rule_labels());
-        let origins = if is_recorded { Origins::Kept } else { Origins::Dropped };
+        let origins = if self.0.observer.is_some() { Origins::Kept } else { Origins::Dropped };
         let as_of = AsOfEvaluation { record: batch.record, slot: batch.slot };
         let commands = visiting(batch.alerts.len(), || {
             let alerts = self.0.alert_labels.read().convert(&batch, ctx.now.max(batch.slot), origins);

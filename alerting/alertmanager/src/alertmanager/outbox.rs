@@ -150,14 +150,6 @@ mod tests {
             2
         }
 
-        fn support_leases(&self) -> bool {
-            true
-        }
-
-        fn know_digests(&self) -> bool {
-            true
-        }
-
         async fn send(&self, _: NodeId, messages: Bytes) -> Result<(), String> {
             let name = |message: PeerMessage| match message {
                 PeerMessage::Rules { group, as_of, .. } => format!("{group}{}", as_of.slot),

@@ -19,9 +19,6 @@ const CONCURRENT_MAX: usize = 16;
 /// Learns the outcome of each attempt of this node. It must not block.
 pub trait AttemptObserver: std::fmt::Debug + Send + Sync {
     fn attempted(&self, attempt: &Attempt, is_delivered: bool);
-
-    /// Returns whether the alerts of rules must keep [`crate::alerts::Alert::rule_labels`].
-    fn needs_rule_labels(&self) -> bool;
 }
 
 #[derive(Clone, Debug)]

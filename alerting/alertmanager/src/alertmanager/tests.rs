@@ -61,14 +61,6 @@ impl Peers for PeersOf {
         self.1
     }
 
-    fn support_leases(&self) -> bool {
-        true
-    }
-
-    fn know_digests(&self) -> bool {
-        true
-    }
-
     async fn send(&self, to: NodeId, messages: Bytes) -> Result<(), String> {
         let node = self.2.0.lock().get(&to).and_then(Weak::upgrade).ok_or("gone")?;
         Alertmanager(node).receive(self.0, &messages).map_err(|error| error.to_string())

@@ -76,7 +76,7 @@ pub struct AsOfEvaluation {
     pub slot: TimestampMs,
 }
 
-/// Returns whether the record number is unset. Nodes of protocol version 4 have no record numbers.
+/// Returns whether the record number is unset, as for a group that has no record yet.
 fn is_unknown(record: &u64) -> bool {
     *record == 0
 }

@@ -98,15 +98,12 @@ impl Dispatcher {
         ctx: &Context,
     ) -> Vec<Command> {
         let digest = digest(&alerts);
-        let is_as_before = self.confirm_rule_alerts(group, as_of, digest, ctx);
-        let message = if is_as_before && ctx.knows_digests {
+        let message = if self.confirm_rule_alerts(group, as_of, digest, ctx) {
             PeerMessage::Unchanged { group: group.clone(), as_of, digest }
         } else {
             let group_alerts = RuleGroupAlerts { as_of, digest: Some(digest), alerts };
-            if !is_as_before {
-                self.apply_rule_alerts(group, &group_alerts, ctx);
-            }
-            PeerMessage::of_rules(group.clone(), group_alerts, ctx)
+            self.apply_rule_alerts(group, &group_alerts, ctx);
+            PeerMessage::of_rules(group.clone(), group_alerts)
         };
 
         ctx.alive_peers.iter().map(|to| Command::Send { to: *to, message: message.clone() }).collect()

@@ -128,9 +128,9 @@ impl PeerMessage {
         }
     }
 
-    pub(super) fn of_rules(group: Arc<str>, group_alerts: RuleGroupAlerts, ctx: &Context) -> Self {
+    pub(super) fn of_rules(group: Arc<str>, group_alerts: RuleGroupAlerts) -> Self {
         let RuleGroupAlerts { as_of, digest, alerts } = group_alerts;
-        Self::Rules { group, as_of, alerts, digest: digest.filter(|_| ctx.knows_digests) }
+        Self::Rules { group, as_of, alerts, digest }
     }
 }
 
@@ -165,7 +165,7 @@ impl Dispatcher {
                 // those that this node has.
                 if after == nothing && !ctx.as_of().has_quorum && self.has_settled(ctx) {
                     let known = self.rule_groups.keys().filter_map(|name| Some((name, self.alerts.rule_group(name)?)));
-                    known.for_each(|(name, of)| respond(PeerMessage::of_rules(name.clone(), of.clone(), ctx)));
+                    known.for_each(|(name, of)| respond(PeerMessage::of_rules(name.clone(), of.clone())));
                 }
             }
             PeerMessage::Changes(changes) => {
@@ -201,7 +201,7 @@ impl Dispatcher {
             }
             PeerMessage::FetchRules { group } => {
                 if let Some(group_alerts) = self.alerts.rule_group(&group) {
-                    respond(PeerMessage::of_rules(group, group_alerts.clone(), ctx));
+                    respond(PeerMessage::of_rules(group, group_alerts.clone()));
                 }
             }
         }

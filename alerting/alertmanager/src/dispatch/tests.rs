@@ -61,14 +61,7 @@ fn at_slot(slot: i64) -> AsOfEvaluation {
 
 fn context(now: i64) -> Context {
     let monotonic = Duration::from_secs(now as u64);
-    Context {
-        now: now * 1000,
-        monotonic,
-        alive_peers: Arc::default(),
-        members: 1,
-        acquires_no_leases: false,
-        knows_digests: true,
-    }
+    Context { now: now * 1000, monotonic, alive_peers: Arc::default(), members: 1, acquires_no_leases: false }
 }
 
 fn accepted() -> SendResult {
@@ -458,18 +451,6 @@ fn an_alert_of_a_removed_group_fires_until_another_group_reports_it_or_it_expire
         node.dispatcher.evaluated(&new, at_slot(90_000), reported.into(), &context(90));
         let expected = resolved_at.map(|at| format!("{at} db/webhook:  firing, r resolved (all alerts resolved)"));
         assert_eq!(node.notified_until(200), Vec::from_iter(expected));
-    }
-}
-
-#[test]
-fn nodes_of_version_4_are_sent_messages_without_digests() {
-    let mut node = SingleNode::new();
-    let ctx = Context { alive_peers: Arc::new([2].into()), members: 2, knows_digests: false, ..context(1) };
-    for slot in [1, 2] {
-        let commands = node.dispatcher.evaluated(&"g".into(), at_slot(slot), [].into(), &ctx);
-        let [Command::Send { to: 2, message }] = &commands[..] else { panic!("{commands:?}") };
-        let text = serde_json::to_string(message).unwrap();
-        assert_eq!(text, format!(r#"{{"rules":{{"group":"g","slot":{slot},"alerts":[]}}}}"#));
     }
 }
 

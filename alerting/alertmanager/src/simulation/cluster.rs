@@ -312,13 +312,7 @@ impl Cluster {
             alive_peers,
             members: self.plan.nodes.len() + usize::from(self.plan.unresponsive_member.is_some()),
             acquires_no_leases: false,
-            knows_digests: self.knows_digests(),
         }
-    }
-
-    /// Returns false for some seeds, to simulate a cluster that is not fully upgraded.
-    pub(super) fn knows_digests(&self) -> bool {
-        !self.plan.seed.is_multiple_of(4)
     }
 
     pub(super) fn is_paused(&self, node: NodeId) -> bool {

@@ -147,8 +147,7 @@ impl Cluster {
     }
 
     fn send_as_former_leader(&mut self, group: usize) {
-        let former = self.rule_groups[group].former.take();
-        let Some((node, newest)) = former.filter(|_| self.knows_digests()) else { return };
+        let Some((node, newest)) = self.rule_groups[group].former.take() else { return };
         if self.is_paused(node) {
             self.rule_groups[group].former = Some((node, newest));
         } else if self.rule_groups[group].leader.is_none_or(|(leader, _)| leader != node) {
@@ -165,7 +164,7 @@ impl Cluster {
         Evaluation { record, slot, alerts }: Evaluation,
         report: ReportAlerts,
     ) {
-        let as_of = AsOfEvaluation { record: if self.knows_digests() { record } else { 0 }, slot };
+        let as_of = AsOfEvaluation { record, slot };
         self.act(node, |it, ctx| report(&mut it.dispatcher, &rule_group(group), as_of, alerts, ctx));
     }
 }

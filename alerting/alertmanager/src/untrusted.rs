@@ -16,7 +16,6 @@ use pharos_fs::InMemory;
 use pharos_http_client::ClientContext;
 use pharos_http_client::firewall::Firewall;
 use pharos_model::{TenantId, regex};
-use pharos_template::notification::mimir_function_in;
 use pharos_yaml::check_expansion;
 use pharos_yaml::decode::{Dialect, UnknownKeys, decode, section};
 
@@ -50,20 +49,11 @@ pub struct Loaded {
     pub bytes: usize,
 }
 
-/// What is checked only when a configuration is uploaded, and not when a stored one is loaded.
-#[derive(Debug)]
-pub struct TemplateSummary {
-    /// The size of each template file.
-    pub sizes: Vec<usize>,
-    /// One of Mimir's functions that the files or the configuration call.
-    pub mimir_function: Option<&'static str>,
-}
-
-/// Describes the templates of an upload that [`load`] has accepted.
-pub fn summarize_templates(upload: &str) -> Result<TemplateSummary, String> {
-    let (Upload { template_files, alertmanager_config }, _) = decode(upload, Dialect::V3, UnknownKeys::Rejected)?;
-    let mimir_function = template_files.values().chain([&alertmanager_config]).find_map(|text| mimir_function_in(text));
-    Ok(TemplateSummary { sizes: template_files.values().map(String::len).collect(), mimir_function })
+/// Returns the size of each template file of an upload that [`load`] has accepted. The sizes are checked only when a
+/// configuration is uploaded, and not when a stored one is loaded.
+pub fn template_sizes(upload: &str) -> Result<Vec<usize>, String> {
+    let (Upload { template_files, .. }, _) = decode(upload, Dialect::V3, UnknownKeys::Rejected)?;
+    Ok(template_files.values().map(String::len).collect())
 }
 
 /// Parses and validates an upload. Of the node's options, the senders get only the clock and the metrics.

@@ -97,9 +97,9 @@ impl Ports {
         }
     }
 
-    /// Returns the group's view of the Raft log, once all nodes support replicated rule state.
+    /// Returns the group's view of the Raft log, unless its state is not replicated.
     fn log_of<'a>(&'a self, configured: &'a ConfiguredGroup) -> Option<GroupLog<'a>> {
-        let log = self.log.as_deref().filter(|log| log.is_enabled())?;
+        let log = self.log.as_deref()?;
         Some(GroupLog { log, file_key: &configured.file_key, group: &configured.group.name })
     }
 

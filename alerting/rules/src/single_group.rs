@@ -20,8 +20,6 @@ pub struct SingleGroup {
     pub group: Group,
     /// The group in a form that has the same values, and can be indented into a list.
     pub canonical: String,
-    /// Whether it has keys that nodes without `Feature::MimirSettings` reject.
-    pub has_mimir_settings: bool,
 }
 
 pub fn read(text: &str, parser: &ParserOptions) -> Result<SingleGroup, String> {
@@ -35,10 +33,9 @@ pub fn read(text: &str, parser: &ParserOptions) -> Result<SingleGroup, String> {
         return Err(format!("the group's name and labels take more than {EXPANDED_BYTES_MAX} bytes in all its rules"));
     }
     let canonical = print(&group.value);
-    let has_mimir_settings = uploaded_group::has_mimir_settings(&group.value);
     // YAML limits the length of a key in this form.
     check_expansion(&canonical, EXPANDED_BYTES_MAX).map_err(|error| format!("a name or value is too long: {error}"))?;
-    Ok(SingleGroup { group: uploaded_group::check(vec![group], parser)?.remove(0), canonical, has_mimir_settings })
+    Ok(SingleGroup { group: uploaded_group::check(vec![group], parser)?.remove(0), canonical })
 }
 
 /// Turns a mapping in canonical form into an item of a list.
@@ -136,7 +133,6 @@ rules:
         let with = |keys: &str| read(&format!("{{name: g, rules: [{{record: r, expr: up}}], {keys}}}"), &parser);
         let single = with("evaluation_delay: 2m, align_evaluation_time_on_interval: true").unwrap();
         assert_eq!((single.group.query_offset_ms, single.group.is_aligned), (Some(120_000), true));
-        assert!(single.has_mimir_settings && !with("query_offset: 2m").unwrap().has_mimir_settings);
         assert_eq!(read(&single.canonical, &parser).unwrap(), single);
         assert!(with("evaluation_delay: 2m, query_offset: 120s").is_ok());
         assert!(with("evaluation_delay: 2m, query_offset: 1m").unwrap_err().contains("they differ"));

@@ -19,9 +19,6 @@ pub(crate) const SLOT_WRITTEN_EACH_MS: i64 = 60_000;
 /// The replicated store for the state of rule groups.
 #[async_trait]
 pub trait StateLog: fmt::Debug + Send + Sync {
-    /// Returns whether all nodes support these records. Until they do, nothing is written or read.
-    fn is_enabled(&self) -> bool;
-
     /// Reads a group's state linearizably: the result includes every record that was acknowledged on any node before
     /// the call.
     async fn read(&self, file_key: &str, group: &str) -> Result<Option<Arc<ReplicatedGroup>>, String>;

@@ -1,7 +1,7 @@
 //! Test doubles for rules: a store whose only expressions are metric names and `count(up)`, and an in-memory state log.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -162,8 +162,6 @@ pub(crate) struct InMemoryLog {
     groups: ReplicatedGroups,
     /// The number of writes that still succeed, and the error for those after them.
     failure: Mutex<Option<(usize, WriteError)>>,
-    /// Simulates a cluster in which not all nodes support records yet.
-    is_disabled: AtomicBool,
 }
 
 impl InMemoryLog {
@@ -175,8 +173,9 @@ impl InMemoryLog {
         *self.failure.lock().unwrap() = None;
     }
 
-    pub(crate) fn enable(&self, is_enabled: bool) {
-        self.is_disabled.store(!is_enabled, Ordering::SeqCst);
+    /// Empties the log, like that of a release which did not replicate the state.
+    pub(crate) fn clear(&self) {
+        self.groups.replace(ReplicatedGroups::default());
     }
 }
 
@@ -186,10 +185,6 @@ fn key(file: &str, name: &str) -> GroupKey {
 
 #[async_trait]
 impl StateLog for InMemoryLog {
-    fn is_enabled(&self) -> bool {
-        !self.is_disabled.load(Ordering::SeqCst)
-    }
-
     async fn read(&self, file: &str, group: &str) -> Result<Option<Arc<ReplicatedGroup>>, String> {
         Ok(self.known(file, group))
     }

@@ -16,8 +16,6 @@ pub struct UploadedFile {
     /// The namespace that a file for mimirtool names.
     pub namespace: Option<String>,
     pub groups: Vec<Group>,
-    /// Whether it has keys that nodes without `Feature::MimirSettings` reject.
-    pub has_mimir_settings: bool,
 }
 
 pub fn read(text: &str, parser: &ParserOptions) -> Result<UploadedFile, String> {
@@ -34,9 +32,8 @@ pub fn read(text: &str, parser: &ParserOptions) -> Result<UploadedFile, String> 
     if groups.iter().any(|group| !group.value.source_tenants.is_empty()) {
         return Err("a group with source_tenants cannot be backtested or backfilled".to_owned());
     }
-    let has_mimir_settings = groups.iter().any(|group| uploaded_group::has_mimir_settings(&group.value));
     let groups = uploaded_group::check(groups, parser)?;
-    Ok(UploadedFile { namespace: Some(namespace).filter(|name| !name.is_empty()), groups, has_mimir_settings })
+    Ok(UploadedFile { namespace: Some(namespace).filter(|name| !name.is_empty()), groups })
 }
 
 fn copied_bytes(group: &file::UploadedGroup) -> usize {

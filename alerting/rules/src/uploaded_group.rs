@@ -11,11 +11,6 @@ use super::group::Group;
 /// Maximum number of errors that are reported.
 const ERRORS_MAX: usize = 10;
 
-/// Returns whether a group has keys that nodes without `Feature::MimirSettings` reject.
-pub(crate) fn has_mimir_settings(group: &UploadedGroup) -> bool {
-    group.evaluation_delay.is_some() || group.is_aligned.is_some()
-}
-
 pub(crate) fn check(uploaded: Vec<Located<UploadedGroup>>, parser: &ParserOptions) -> Result<Vec<Group>, String> {
     let mut plain = Vec::new();
     let mut additions = Vec::new();

@@ -177,7 +177,7 @@ const FUNCTIONS_OF_NOTIFICATIONS: &[Function] = &[
     variadic("dict", &[], Any, notifications::dict),
 ];
 
-pub(crate) const FUNCTIONS_OF_MIMIR: &[Function] = &[
+const FUNCTIONS_OF_MIMIR: &[Function] = &[
     Function { name: "tenantID", takes: &[], more: None, run: Run::Tenant },
     function("grafanaExploreURL", &[Text, Text, Text, Text, Text], mimir::grafana_explore_url),
     function("queryFromGeneratorURL", &[Text], mimir::query_from_generator_url),

@@ -79,10 +79,3 @@ impl TemplateSet {
 pub fn check(name: &str, text: &str) -> Result<(), String> {
     TemplateSet::default().add(name, text)
 }
-
-/// Returns one of Mimir's functions that an action in `text` names. The text need not be a template as a whole.
-pub fn mimir_function_in(text: &str) -> Option<&'static str> {
-    let actions = text.split("{{").skip(1).filter_map(|rest| rest.split("}}").next());
-    let mut words = actions.flat_map(|action| action.split(|c: char| !c.is_alphanumeric() && !"._$\"".contains(c)));
-    words.find_map(|word| functions::FUNCTIONS_OF_MIMIR.iter().map(|function| function.name).find(|name| *name == word))
-}

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::proposer::ProposeError;
-use pharos_model::{Feature, PartitionId, TenantId, partition};
+use pharos_model::{PartitionId, TenantId, partition};
 use pharos_query::source::Readers;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_rules::record::{Command, GroupKey, Record, ReplicatedGroup};
@@ -49,10 +49,6 @@ impl RuleLog {
 
 #[async_trait]
 impl StateLog for RuleLog {
-    fn is_enabled(&self) -> bool {
-        self.local.cluster.supports(Feature::RuleRecords)
-    }
-
     async fn read(&self, file_key: &str, group: &str) -> Result<Option<Arc<ReplicatedGroup>>, String> {
         let partition = self.partition(file_key, group);
         // This returns once the local replica has applied everything that was acknowledged.

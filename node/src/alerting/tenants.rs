@@ -17,7 +17,7 @@ use pharos_alertmanager::dispatch::StaleRules;
 use pharos_alertmanager::untrusted;
 use pharos_cluster::meta::TenantConfig;
 use pharos_memory::Account;
-use pharos_model::{Feature, LabelSet, NodeId, TenantId};
+use pharos_model::{LabelSet, NodeId, TenantId};
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_replica::peers::broadcast::ClusterResponse;
 use pharos_replica::peers::rejected;
@@ -48,8 +48,6 @@ use crate::{Completeness, Node};
 pub const INTERVAL_MS_DEFAULT: i64 = 60_000;
 /// The query offset of a new group that sets none. As in Mimir, it leaves time for remote write to deliver the samples.
 pub const DELAY_MS_DEFAULT: i64 = 60_000;
-/// The keys of a group that need `Feature::MimirSettings`.
-pub const MIMIR_GROUP_KEYS: &str = "evaluation_delay and align_evaluation_time_on_interval";
 
 #[derive(Debug, thiserror::Error)]
 pub enum TenantsError {
@@ -149,9 +147,8 @@ impl Tenants {
     pub fn check_alertmanager(&self, tenant: &TenantId, upload: &str) -> Result<(), String> {
         let limits = self.node.limits();
         let loaded = alertmanager::load(&self.alertmanagers.context, tenant, upload, &limits.of(tenant))?;
-        let templates = untrusted::summarize_templates(upload)?;
-        limits.check_templates(tenant, &templates.sizes).map_err(|error| error.to_string())?;
-        templates.mimir_function.map_or(Ok(()), |name| self.require_mimir_settings(&format!("the function {name}")))?;
+        let sizes = untrusted::template_sizes(upload)?;
+        limits.check_templates(tenant, &sizes).map_err(|error| error.to_string())?;
         let old_bytes = self.alertmanagers.get(tenant.as_str()).map_or(0, |service| service.config_memory.bytes());
         self.node.alert_budget.check_config(tenant.as_str(), old_bytes, loaded.bytes).map_err(|it| it.to_string())
     }
@@ -166,21 +163,9 @@ impl Tenants {
         self.node.alert_budget.check_config(tenant.as_str(), old_bytes, new_bytes).map_err(|it| it.to_string())
     }
 
-    /// Fails if the cluster has nodes of an older release, which would reject `what`.
-    pub fn require_mimir_settings(&self, what: &str) -> Result<(), String> {
-        if self.node.cluster.supports(Feature::MimirSettings) {
-            return Ok(());
-        }
-        Err(format!("nodes of an older release do not know {what}: upgrade all nodes first"))
-    }
-
     /// Returns the default delay to store with a group. One that replaces another keeps its timing.
     pub fn default_delay_ms(&self, config: &TenantConfig, namespace: &str, name: &str) -> i64 {
-        match config.group(namespace, name) {
-            Some(stored) => stored.default_delay_ms,
-            None if self.node.cluster.supports(Feature::MimirSettings) => DELAY_MS_DEFAULT,
-            None => 0,
-        }
+        config.group(namespace, name).map_or(DELAY_MS_DEFAULT, |stored| stored.default_delay_ms)
     }
 
     /// Returns the query offset of a group that sets none, once it is uploaded. `file` is a [`namespace_file`].

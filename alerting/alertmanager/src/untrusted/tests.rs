@@ -74,14 +74,3 @@ async fn senders_reach_neither_private_addresses_nor_files() {
     failure(&sns, false).await;
     assert!(server.last_header("authorization").contains("Credential=OWN/"));
 }
-
-#[test]
-fn only_calls_of_mimirs_functions_are_noticed() {
-    let found =
-        |text: &str| summarize_templates(&json!({"alertmanager_config": text}).to_string()).unwrap().mimir_function;
-    assert_eq!(found("text: '{{ toUpper (tenantID) }}'"), Some("tenantID"));
-    assert_eq!(
-        found(r#"{group_by: [tenantID], text: '{{ .Labels.tenantID }} {{ index . "tenantID" }} tenantID'}"#),
-        None
-    );
-}

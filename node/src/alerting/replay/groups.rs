@@ -11,7 +11,7 @@ use pharos_rules::replay::ReplayError;
 use pharos_rules::uploaded_file::{self, UploadedFile};
 
 use super::error::ReplayRefused;
-use crate::alerting::tenants::{INTERVAL_MS_DEFAULT, MIMIR_GROUP_KEYS, namespace_file};
+use crate::alerting::tenants::{INTERVAL_MS_DEFAULT, namespace_file};
 use crate::{App, parse_patterns};
 
 /// Maximum size of a rule file, which a backfill stores in one Raft entry.
@@ -39,11 +39,7 @@ impl RuleSet {
 
     /// Parses a rule file with the name `file`.
     pub async fn uploaded(app: &App, tenant: &TenantId, file: &str, text: Arc<str>) -> Result<Self, ReplayRefused> {
-        let UploadedFile { namespace, groups, has_mimir_settings } =
-            parse(app, text).await.map_err(ReplayRefused::Invalid)?;
-        if has_mimir_settings {
-            app.tenants.require_mimir_settings(MIMIR_GROUP_KEYS).map_err(ReplayRefused::Invalid)?;
-        }
+        let UploadedFile { namespace, groups } = parse(app, text).await.map_err(ReplayRefused::Invalid)?;
         if file.len().max(namespace.as_ref().map_or(0, String::len)) > FILE_NAME_BYTES_MAX {
             return Err(ReplayRefused::Invalid(format!("a file's name can have at most {FILE_NAME_BYTES_MAX} bytes")));
         }

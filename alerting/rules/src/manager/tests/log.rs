@@ -38,13 +38,15 @@ async fn alerts_of_before_an_outage_outlive_a_change_of_leader_after_it() {
 async fn a_group_whose_first_state_was_cut_off_goes_on_with_its_series() {
     let log = Arc::new(InMemoryLog::default());
     let bench = Bench::with(Some(log.clone()));
-    log.enable(false);
     let text = "x".repeat(60_000);
     let rule = |at| format!("{{alert: A{at}, expr: up, for: 55s, annotations: {{a: {text}}}}}");
     bench.apply(&(0..20).map(rule).collect::<Vec<_>>().join(", ")).await;
     bench.pass(30).await;
+    bench.set_leader(false);
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    log.clear();
     log.fail_after(1, WriteError::UnknownOutcome("no majority".to_owned()));
-    log.enable(true);
+    bench.set_leader(true);
     pass_slot(&bench).await;
     assert!(log.known("f.yml", "g").is_some(), "one record of two is there");
     log.work();

@@ -171,20 +171,11 @@ impl Controller {
     fn age_ledger(&self, role: Role) {
         let Context { exchange, clock, .. } = &*self.context;
         let has_leaders = exchange.led_for_ms().is_some();
-        let is_outage = role != Role::Normal || !has_leaders && exchange.has_evaluation();
         let served_for = self.witness.lock().served_for();
-        // The leaders need time to recover even if nobody evaluates, or if this node does not reach the one that does.
-        let is_lasting = role != Role::Normal && self.outage.is_some_and(|outage| outage.is_lasting(clock.now_ms()));
-        let needs_recovery = is_lasting && served_for.is_zero() && !exchange.has_peer_with_leaders();
 
         let mut ledger = exchange.ledger.lock();
-        if needs_recovery {
-            ledger.note_outage(clock.now_ms());
-        }
         ledger.supersede(served_for.as_millis() as i64);
-        if is_outage {
-            ledger.extend_validity(clock.now_ms());
-        } else if !has_leaders {
+        if role != Role::Normal || !has_leaders {
             ledger.keep_alerts(clock.now_ms());
         }
         ledger.expire(clock.now_ms());

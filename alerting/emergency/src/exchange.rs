@@ -176,7 +176,7 @@ impl Exchange {
     }
 
     /// Returns whether a peer reaches all leaders. An outage is then a fault in the links of this node.
-    pub(crate) fn has_peer_with_leaders(&self) -> bool {
+    fn has_peer_with_leaders(&self) -> bool {
         self.state.lock().asked.values().any(|peer| peer.led_since.is_some())
     }
 

@@ -13,8 +13,6 @@ use serde::{Deserialize, Serialize};
 /// After an outage, a group's alerts are kept for two of its intervals plus this time. Its leader adopts them in that
 /// time, and the targets are scraped again.
 const HANDOVER_MS: i64 = 60_000;
-/// For this long after an outage, the leaders of protocol version 9 start no alerts. Later ones decide by the gaps.
-const RECOVERY_MS: i64 = 30_000;
 /// An Alertmanager resolves an alert that nobody has sent for this long. It is the default of Prometheus.
 const ALERT_VALIDITY_MS: i64 = 240_000;
 /// An outage that was seen within this time is still going on.
@@ -27,9 +25,6 @@ const SLOT_PRECISION_MS: i64 = 60_000;
 pub(crate) struct Ledger {
     /// Changes whenever the alerts do.
     pub version: u64,
-    /// When an outage that lasted or had an evaluation was last seen, unless the recovery from it is over. Only nodes of
-    /// protocol version 9 act on it.
-    outage_at: Option<TimestampMs>,
     /// The entries by tenant and by the key of their group.
     tenants: BTreeMap<String, BTreeMap<String, Entry>>,
 }
@@ -62,21 +57,7 @@ impl Ledger {
         self.tenants.values().flat_map(BTreeMap::values).map(|entry| entry.state.alerts.len()).sum()
     }
 
-    fn is_recovering(&self, now: TimestampMs) -> bool {
-        // The clock may have been set back.
-        self.outage_at.is_some_and(|at| (now - at).abs() <= RECOVERY_MS)
-    }
-
-    /// Records an outage from which the leaders have to recover, even if it has no alerts.
-    pub(crate) fn note_outage(&mut self, at: TimestampMs) {
-        self.version += u64::from(self.outage_at.is_none());
-        self.outage_at = self.outage_at.max(Some(at));
-    }
-
     pub(crate) fn merge(&mut self, other: Self, now: TimestampMs) {
-        if let Some(at) = other.outage_at.filter(|_| other.is_recovering(now)) {
-            self.note_outage(at);
-        }
         for (tenant, groups) in other.tenants {
             for (group, entry) in groups.into_iter().filter(|(_, entry)| entry.is_valid(now)) {
                 self.add(&tenant, &group, entry);
@@ -98,12 +79,6 @@ impl Ledger {
         }
     }
 
-    /// Records that the outage continues.
-    pub(crate) fn extend_validity(&mut self, now: TimestampMs) {
-        self.outage_at = self.outage_at.and(Some(now));
-        self.keep_alerts(now);
-    }
-
     /// Restarts the time that leaders have to adopt the alerts.
     pub(crate) fn keep_alerts(&mut self, now: TimestampMs) {
         self.tenants.values_mut().flat_map(BTreeMap::values_mut).for_each(|entry| entry.outage_at = now);
@@ -112,7 +87,6 @@ impl Ledger {
     /// Records that all partitions have had leaders for `led_for_ms`, somewhere in the cluster. Those have had the
     /// time to raise the alerts that still hold, and the stored samples are current again.
     pub(crate) fn supersede(&mut self, led_for_ms: i64) {
-        self.outage_at = self.outage_at.filter(|_| led_for_ms <= RECOVERY_MS);
         for entry in self.tenants.values_mut().flat_map(BTreeMap::values_mut) {
             let overdue_ms = led_for_ms - entry.handover_ms();
             // A pending alert is not kept for its `for`, because a leader would fire at once on its old timer.
@@ -129,7 +103,6 @@ impl Ledger {
 
     /// Drops the alerts that the leaders have had time to adopt.
     pub(crate) fn expire(&mut self, now: TimestampMs) {
-        self.outage_at = self.outage_at.filter(|_| self.is_recovering(now));
         self.tenants.values_mut().for_each(|groups| groups.retain(|_, entry| entry.is_valid(now)));
         self.tenants.retain(|_, groups| !groups.is_empty());
     }
@@ -236,10 +209,8 @@ mod tests {
         let sizes = |ledger: &Ledger| Vec::from_iter(ledger.batches(&tenant, "", 1).iter().map(|it| it.alerts.len()));
         let mut ledger = Ledger::default();
         ledger.add(tenant.as_str(), "g", entry(1, &[("a", Some(1)), ("b", Some(1))]));
-        ledger.note_outage(1);
         ledger.supersede(HANDOVER_MS);
         assert_eq!(sizes(&ledger), [2]);
-        assert!(!ledger.is_recovering(1));
         let of_peer = ledger.clone();
         ledger.supersede(HANDOVER_MS + 1);
         ledger.merge(of_peer, 1);

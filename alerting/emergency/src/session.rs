@@ -103,7 +103,6 @@ pub(crate) async fn run(context: Arc<Context>, outage: OutageStart, witness: Arc
 
         let confirmed_at = witness.lock().releasable_until(context.clock.monotonic());
         if let Some(confirmed_at) = confirmed_at {
-            context.exchange.ledger.lock().note_outage(context.clock.now_ms());
             rulers.iter_mut().for_each(|ruler| ruler.release_alerts(&context, confirmed_at));
             context.metrics.unevaluated_rules.set(rulers.iter().map(Ruler::unevaluated_rules).sum::<usize>() as i64);
         }

@@ -23,8 +23,6 @@ pub(crate) const DETECTION_MS: i64 = 10_000;
 const REPLICA_LAG_MAX_MS: i64 = 3_600_000;
 /// How far back a node looks for the start of an outage that began before it did.
 const OUTAGE_AGE_MAX_MS: i64 = 24 * 3_600_000;
-/// A shorter loss of a quorum needs no time for recovery.
-const LASTING_OUTAGE_MS: i64 = 20_000;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OutageStart {
@@ -37,11 +35,6 @@ impl OutageStart {
     /// Returns how far back the last stored samples are looked for.
     pub(crate) fn earliest(self) -> TimestampMs {
         self.noticed_at - if self.is_exact { REPLICA_LAG_MAX_MS } else { OUTAGE_AGE_MAX_MS }
-    }
-
-    /// Returns whether this node has lost a quorum for long. Waiting for the other nodes after a start does not count.
-    pub(crate) fn is_lasting(self, now: TimestampMs) -> bool {
-        self.is_exact && now - self.noticed_at > LASTING_OUTAGE_MS
     }
 }
 
@@ -267,17 +260,5 @@ impl Survey {
 
     pub(crate) fn has_quorum(&self, tenant: &TenantId, series: &LabelSet) -> bool {
         !self.affected.contains(&self.layout.of_series(tenant, series))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn neither_a_short_outage_nor_a_slow_start_needs_recovery() {
-        for (is_exact, now, expected) in [(true, 20_000, false), (true, 20_001, true), (false, 600_000, false)] {
-            assert_eq!(OutageStart { noticed_at: 0, is_exact }.is_lasting(now), expected);
-        }
     }
 }

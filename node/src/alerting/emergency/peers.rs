@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pharos_emergency::{ClusterView, Exchange, Peers, Report};
-use pharos_model::{Clock, Feature, NodeId};
+use pharos_model::{Clock, NodeId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peer_request;
 use pharos_replica::peers::{Handlers, client};
@@ -33,9 +33,6 @@ pub(crate) fn open_exchange(local: Arc<LocalPartitions>, clock: Arc<dyn Clock>, 
 
 impl Peers for StorageNodes {
     fn view(&self) -> ClusterView {
-        if !self.0.cluster.supports(Feature::EmergencyEvaluation) {
-            return ClusterView::default();
-        }
         let reachability = self.0.locator.reachability();
         let replicas = reachability.partitions_without_quorum().flat_map(|(_, replicas)| replicas.iter().copied());
         let missing = replicas.filter(|node| !reachability.reaches(*node)).collect();

@@ -24,7 +24,7 @@ use tracing::{error, info};
 
 use crate::alerting::alertmanager::{ALERTMANAGER_DOCUMENT, AlertmanagerConfigError};
 use crate::alerting::rules::{self, RuleFileError, RuleFiles};
-use crate::dropping::DROP_DOCUMENT;
+use crate::dropping::{DROP_DOCUMENT, DropDocument};
 use crate::flags::ServerFlags;
 use crate::views::VIEWS_DOCUMENT;
 use crate::write::otlp;
@@ -340,9 +340,7 @@ impl App {
         }
 
         match name {
-            DROP_DOCUMENT => {
-                check_unambiguous(text).and_then(|()| self.node.check_drop_rules(text)).map(|()| Vec::new())
-            }
+            DROP_DOCUMENT => check_unambiguous(text).and_then(|()| DropDocument::read(text)).map(|_| Vec::new()),
             CONFIG_DOCUMENT => source::check(text, &self.flags, &self.clock),
             ALERTMANAGER_DOCUMENT => self.alertmanager.check_text(text),
             LIMITS_DOCUMENT => tenant_limits::Limits::read(text, None).map(|_| Vec::new()),

@@ -3,10 +3,9 @@
 
 mod document;
 
-use pharos_cluster::tenant_ids;
 use pharos_ingest::drop_rules::DropRules;
 use pharos_model::selector::selector_text;
-use pharos_model::{Feature, Matcher, ReadScope};
+use pharos_model::{Matcher, ReadScope};
 use pharos_query::Warning;
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_watch::Latest;
@@ -43,15 +42,6 @@ impl Node {
             }
             Err(err) => error!(version, err, "the cluster's document drop.yml is invalid, the previous rules stay"),
         }
-    }
-
-    /// Validates a new version of `drop.yml`.
-    pub(crate) fn check_drop_rules(&self, text: &str) -> Result<(), String> {
-        let DropDocument(tenants) = DropDocument::read(text)?;
-        if !tenants.is_empty() && !self.cluster.supports(Feature::DropRules) {
-            return Err("nodes of an older release would ignore it: upgrade all nodes first".to_owned());
-        }
-        tenants.keys().try_for_each(|tenant| tenant_ids::check(tenant, self.cluster.protocol()))
     }
 }
 

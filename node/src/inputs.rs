@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
 use pharos_model::supervisor::Need;
-use pharos_model::{Feature, NodeId, metrics};
+use pharos_model::{NodeId, metrics};
 use pharos_replica::peers::{client, rejected};
 use pharos_replica::{off_thread, peer_request};
 use prometheus::{IntCounter, IntGauge};
@@ -88,9 +88,7 @@ impl Monitor {
         Box::pin(async move {
             let mut comparison = Comparison::default();
             loop {
-                if self.app.node.cluster.supports(Feature::InputComparison) {
-                    comparison = self.compare(comparison).await;
-                }
+                comparison = self.compare(comparison).await;
                 pharos_tick::tick(INTERVAL).await;
             }
         })

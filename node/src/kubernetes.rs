@@ -22,9 +22,9 @@ use parking_lot::Mutex;
 use pharos_alertmanager::config::Global;
 use pharos_config::{Loaded, ScrapeConfig};
 use pharos_discovery::KubernetesClient;
+use pharos_model::TenantId;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
-use pharos_model::{Feature, TenantId};
 use pharos_replica::off_thread;
 use pharos_watch::Latest;
 use prometheus::Registry;
@@ -78,8 +78,7 @@ impl Kubernetes {
             (own.policy.parser, own.policy.grammar) =
                 (parser_options(|name| flags.feature(name)), flags.alertmanager.grammar);
 
-            let is_upgrading = !node.cluster.supports(Feature::KubernetesObjects);
-            let controller = Arc::new(Mutex::new(Controller::new(*own, client.clone(), is_upgrading)));
+            let controller = Arc::new(Mutex::new(Controller::new(*own, client.clone())));
 
             let began = Instant::now();
             loop {
@@ -161,8 +160,7 @@ async fn follow(app: &App, controller: &Arc<Mutex<Controller>>, mut events: Even
     let node = &*app.node;
     let mut is_failing = false;
     loop {
-        let is_leader =
-            node.cluster.meta_group().status().is_leader && node.cluster.supports(Feature::KubernetesObjects);
+        let is_leader = node.cluster.meta_group().status().is_leader;
         let inputs = inputs(&app.config().loaded, app.alertmanager.global(), node);
         let Step { changes, applied } = step(controller, node, inputs, is_leader).await;
 

@@ -89,7 +89,7 @@ impl Node {
             gaps,
             emergency: crate::alerting::emergency::open_exchange(local.clone(), clock.clone(), &handlers),
             input_differences: Mutex::default(),
-            alert_budget: crate::alerting::budget::open(&context.shares, local.cluster.clone(), local.locator.clone()),
+            alert_budget: crate::alerting::budget::open(&context.shares, local.locator.clone()),
             cluster: local.cluster.clone(),
             member,
             local,

@@ -26,7 +26,7 @@ use parking_lot::RwLock;
 use pharos_cluster::meta::{Document, Documents};
 use pharos_http_client::ClientContext;
 use pharos_memory::{MemoryBudget, MemoryKind};
-use pharos_model::{Feature, ReadScope, TenantId, TimeRange, regex};
+use pharos_model::{ReadScope, TenantId, TimeRange, regex};
 use pharos_query::QueryRange;
 use pharos_query::view::{Backend, RemoteSource, View, ViewSource, Views};
 use pharos_remote_write::Clients;
@@ -143,15 +143,8 @@ impl ClusterViews {
     /// Validates a new version of the document, except for what [`Self::check_names`] does.
     pub(crate) fn check(&self, text: &str) -> Result<(), String> {
         let views = document::read(text, &self.dir)?;
-        // An older node would accept writes for a view, and evaluate its rules on no data.
-        if !views.is_empty() && !self.node.cluster.supports(Feature::Views) {
-            return Err("upgrade all nodes before you define a view".to_owned());
-        }
         for (name, view) in &views {
             for (source, config) in view.sources.iter().filter(|(_, config)| !config.urls.is_empty()) {
-                if config.has_service_settings() && !self.node.cluster.supports(Feature::QuerySettings) {
-                    return Err("upgrade all nodes before you give a source a kind or cloud credentials".to_owned());
-                }
                 let client = SourceClient::new(config, &self.clients);
                 client.map_err(|error| format!("source {source} of view {name}: {error}"))?;
             }

@@ -150,7 +150,7 @@ fn unused_file_name(object: &Value, files: &BTreeMap<String, String>) -> String 
 }
 
 /// Returns the name of the file for a `PrometheusRule`. The name of an object can be longer than that of a file.
-pub fn rule_file_name(object: &Value) -> String {
+fn rule_file_name(object: &Value) -> String {
     let ObjectId { namespace, name, .. } = ObjectId::of(Kind::PrometheusRule, object);
     let stem = format!("{namespace}-{name}-{}", object["metadata"]["uid"].as_str().unwrap_or_default());
     let name = format!("{stem}.yaml");

@@ -33,7 +33,6 @@ pub mod convert;
 mod tests;
 
 pub use alerting::Fragment;
-pub use convert::rule_file_name;
 pub use kind::{Kind, ObjectId};
 pub use policy::{Limits, MatcherStrategy, Policy, Selection, Tenancy};
 pub use quota::Quota;

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use pharos_alerting::budget::{AlertBudget, Peers, Report, Reports, Use};
-use pharos_cluster::node::RaftNode;
 use pharos_memory::MemoryBudget;
 use pharos_model::supervisor::Need;
 use pharos_model::tenant::ANONYMOUS;
-use pharos_model::{Feature, NodeId, metrics};
+use pharos_model::{NodeId, metrics};
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::peers::{Message, Raw, client};
 use prometheus::{IntCounter, IntGauge, IntGaugeVec, Registry};
@@ -24,22 +23,18 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 const USES: [(Use, &str); 3] = [(Use::Rules, "rules"), (Use::Posted, "posted"), (Use::Configs, "configs")];
 
-pub(crate) fn open(shares: &MemoryShares, cluster: Arc<RaftNode>, locator: PartitionLocator) -> AlertBudget {
-    AlertBudget::new(shares.alerts, Box::new(ClusterPeers { cluster, locator }))
+pub(crate) fn open(shares: &MemoryShares, locator: PartitionLocator) -> AlertBudget {
+    AlertBudget::new(shares.alerts, Box::new(ClusterPeers { locator }))
 }
 
 #[derive(Debug)]
 struct ClusterPeers {
-    cluster: Arc<RaftNode>,
     locator: PartitionLocator,
 }
 
 impl Peers for ClusterPeers {
     fn reports(&self) -> Reports<'_> {
         Box::pin(async move {
-            if !self.cluster.supports(Feature::AlertMemory) {
-                return Vec::new();
-            }
             let request = |peer: NodeId| async move {
                 let response =
                     client::call(&**self.locator.peers(), peer, &AlertingRequest::Memory, REPORT_TIMEOUT).await;

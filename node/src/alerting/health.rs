@@ -20,7 +20,7 @@ use pharos_alertmanager::dispatch::StaleRules;
 use pharos_ingest::receive::Receiver;
 use pharos_ingest::scrape::ScrapeStatus;
 use pharos_model::supervisor::Need;
-use pharos_model::{Feature, LabelSet, NodeId, TimestampMs, metrics};
+use pharos_model::{LabelSet, NodeId, TimestampMs, metrics};
 use pharos_replica::peers::reachability::Reachability;
 use pharos_replica::peers::{Message, Raw, client};
 use pharos_rules::gap::{Cause, Gap, LASTING_MS, SharedPeriods, StarvedTarget};
@@ -64,7 +64,6 @@ struct Report {
     /// The alerting rules that the node cannot evaluate, by group.
     stale_rules: BTreeMap<String, BTreeSet<String>>,
     time_zone: String,
-    /// `None` on a node of an older release.
     history: Option<SharedPeriods>,
     starved_targets: Vec<StarvedTarget>,
 }
@@ -284,9 +283,6 @@ impl HealthMonitor {
 
     /// Returns the reports of those peers that respond in time.
     async fn reports_of(&self, peers: &BTreeSet<NodeId>) -> Vec<(NodeId, Report)> {
-        if !self.node.cluster.supports(Feature::AlertingRequests) {
-            return Vec::new();
-        }
         let request_report = |peer: NodeId| async move {
             let peers = &**self.node.local.locator.peers();
             let Raw(response) = client::call(peers, peer, &AlertingRequest::Health, INTERVAL).await.ok()?;

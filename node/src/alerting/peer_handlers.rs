@@ -9,7 +9,7 @@ use pharos_replica::peers::{Empty, Handlers, Message, Raw, rejected};
 use tracing::warn;
 
 use super::alertmanager::OwnAlertmanager;
-use super::rule_status::{AlertLists, TenantRulesRequest};
+use super::rule_status::TenantRulesRequest;
 use super::tenants::Tenants;
 use super::transport::{AlertingRequest, AlertsRequest, RejectionCounts, TenantAlertsRequest};
 
@@ -48,11 +48,7 @@ pub(crate) fn serve_tenants(handlers: &Handlers, tenants: &Tenants) {
     handlers.serve_call_or_upload(MESSAGES_BYTES_MAX, tenants, |tenants, from, TenantAlertsRequest(body)| async move {
         tenants.receive(from, body).await.map(|()| Empty)
     });
-    handlers.serve_download(tenants, |tenants, request: TenantRulesRequest| async move {
-        let (tenant, lists) = match request {
-            TenantRulesRequest::WithAlerts(tenant) => (tenant, AlertLists::Included),
-            TenantRulesRequest::Chosen(tenant, lists) => (tenant, lists),
-        };
+    handlers.serve_download(tenants, |tenants, TenantRulesRequest(tenant, lists)| async move {
         Ok(lists.apply(tenants.evaluated_here(&tenant)))
     });
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use pharos_memory::Account;
+use pharos_model::TenantId;
 use pharos_model::tenant::ANONYMOUS;
-use pharos_model::{Feature, TenantId};
 use pharos_replica::outage::Outage;
 use pharos_replica::peer_request;
 use pharos_replica::peers::broadcast::ClusterResponse;
@@ -45,18 +45,14 @@ impl AlertLists {
     }
 }
 
-/// A request for the groups of rule files that a node evaluates. `None` includes the alerts.
+/// A request for the groups of rule files that a node evaluates.
 #[derive(Serialize, Deserialize)]
-struct RulesRequest(Option<AlertLists>);
+struct RulesRequest(AlertLists);
 peer_request!(RulesRequest: Download(Rules) -> Vec<EvaluatedGroup>);
 
 /// A request for the uploaded groups of a tenant that a node evaluates.
 #[derive(Serialize, Deserialize)]
-#[serde(untagged)]
-pub(super) enum TenantRulesRequest {
-    WithAlerts(String),
-    Chosen(String, AlertLists),
-}
+pub(super) struct TenantRulesRequest(pub String, pub AlertLists);
 peer_request!(TenantRulesRequest: Download(TenantRules) -> Vec<EvaluatedGroup>);
 
 /// The error for a group that no node reports. It also lists the nodes that did not respond.
@@ -74,7 +70,7 @@ impl Node {
         self.handlers.serve_download(
             &(rules, self.emergency.clone()),
             |(rules, emergency), RulesRequest(lists)| async move {
-                Ok(lists.unwrap_or(AlertLists::Included).apply(emergency.evaluated_here(ANONYMOUS, &rules)))
+                Ok(lists.apply(emergency.evaluated_here(ANONYMOUS, &rules)))
             },
         );
     }
@@ -126,15 +122,8 @@ impl Node {
         let mut silent = Vec::new();
 
         let locator = &self.local.locator;
-        let lists = self.cluster.supports(Feature::AlertMemory).then_some(lists);
         let responses = match tenant.map(TenantId::to_string) {
-            Some(tenant) => {
-                let request = match lists {
-                    Some(lists) => TenantRulesRequest::Chosen(tenant, lists),
-                    None => TenantRulesRequest::WithAlerts(tenant),
-                };
-                locator.request_from_others(&request, memory).await
-            }
+            Some(tenant) => locator.request_from_others(&TenantRulesRequest(tenant, lists), memory).await,
             None => locator.request_from_others(&RulesRequest(lists), memory).await,
         };
 
@@ -218,10 +207,9 @@ mod tests {
     }
 
     #[test]
-    fn requests_without_a_choice_are_those_of_protocol_version_7() {
-        assert_eq!(serde_json::to_string(&RulesRequest(None)).unwrap(), "null");
-        assert_eq!(serde_json::to_string(&TenantRulesRequest::WithAlerts("a".to_owned())).unwrap(), r#""a""#);
-        let chosen = serde_json::from_str(r#"["a","excluded"]"#).unwrap();
-        assert!(matches!(chosen, TenantRulesRequest::Chosen(_, AlertLists::Excluded)));
+    fn the_requests_are_those_of_protocol_10() {
+        assert_eq!(serde_json::to_string(&RulesRequest(AlertLists::Included)).unwrap(), r#""included""#);
+        let of_tenant = TenantRulesRequest("a".to_owned(), AlertLists::Excluded);
+        assert_eq!(serde_json::to_string(&of_tenant).unwrap(), r#"["a","excluded"]"#);
     }
 }

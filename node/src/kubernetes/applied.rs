@@ -7,15 +7,12 @@ use pharos_config::{Loaded, ScrapeConfig};
 use pharos_ingest::scrape::PoolError;
 use pharos_model::TenantId;
 use pharos_model::tenant::ANONYMOUS;
-use pharos_operator::{Job, ObjectId, Output, Rejection, rule_file_name};
+use pharos_operator::{Job, ObjectId, Output, Rejection};
 
 use super::record::Records;
 use super::sources::SourceWatches;
 use super::translator::{Translated, Translator};
 use crate::alerting::objects::{AlertingObjects, ObjectsByTenant, Routing};
-
-/// Where the sidecar of earlier charts writes rule files. The name of its file decides which node evaluates a group.
-const SIDECAR_RULES: &str = "/etc/pharos-monitors/rules";
 
 #[derive(Default)]
 pub(crate) struct Applied {
@@ -40,13 +37,7 @@ pub(super) struct AppliedObject {
 }
 
 impl Applied {
-    /// With `is_upgrading`, the result agrees with nodes of an older release, which get their objects from a sidecar.
-    pub(super) fn of(
-        records: Arc<Records>,
-        translator: &mut Translator,
-        sources: &SourceWatches,
-        is_upgrading: bool,
-    ) -> Self {
+    pub(super) fn of(records: Arc<Records>, translator: &mut Translator, sources: &SourceWatches) -> Self {
         let mut objects = BTreeMap::new();
         let mut jobs = Vec::new();
         let mut alerting = ObjectsByTenant::new();
@@ -57,19 +48,13 @@ impl Applied {
                 Ok(Output::Jobs(own)) => jobs.extend(own.iter().map(|job| job.config.clone())),
                 Ok(Output::Rules(groups)) => {
                     let all = &mut Arc::make_mut(alerting.entry(record.tenant.clone()).or_default()).groups;
-                    all.extend(groups.iter().cloned().map(|mut group| {
-                        if is_upgrading && record.tenant == ANONYMOUS {
-                            group.file_key = format!("{SIDECAR_RULES}/{}", rule_file_name(object));
-                            group.file.clone_from(&group.file_key);
-                        }
-                        group
-                    }));
+                    all.extend(groups.iter().cloned());
                 }
-                Ok(Output::Alerting(fragment)) if !is_upgrading => {
+                Ok(Output::Alerting(fragment)) => {
                     let routing = Routing { fragment: fragment.clone().into(), failures: translated.failures.clone() };
                     Arc::make_mut(alerting.entry(record.tenant.clone()).or_default()).routings.push(routing);
                 }
-                Ok(Output::Alerting(_)) | Err(_) => {}
+                Err(_) => {}
             }
             objects.insert(id.clone(), AppliedObject { translated, unavailable: BTreeMap::new() });
         }

@@ -55,8 +55,6 @@ enum Origin {
     /// Until a complete list has been replicated, each node judges the objects itself.
     Own {
         records: Arc<Records>,
-        /// Whether the cluster had nodes of an older release when this one started.
-        is_upgrading: bool,
     },
     Replicated,
 }
@@ -90,13 +88,13 @@ impl PassBasis {
 }
 
 impl Controller {
-    pub(super) fn new(flags: KubernetesFlags, client: KubernetesClient, is_upgrading: bool) -> Self {
+    pub(super) fn new(flags: KubernetesFlags, client: KubernetesClient) -> Self {
         Self {
             translator: Translator::new(flags.policy.clone(), flags.kubeconfig.clone()),
             flags,
             client,
             stored: Stored::default(),
-            origin: Origin::Own { records: Arc::default(), is_upgrading },
+            origin: Origin::Own { records: Arc::default() },
             basis: None,
             sources: SourceWatches::default(),
             watching: None,
@@ -112,7 +110,7 @@ impl Controller {
         }
 
         // A restore may have brought back a part of the objects, which stay in effect until they have been listed.
-        if let (Origin::Own { records, .. }, None) = (&mut self.origin, &self.watching) {
+        if let (Origin::Own { records }, None) = (&mut self.origin, &self.watching) {
             *records = Arc::clone(&self.stored.records);
         }
 
@@ -121,14 +119,11 @@ impl Controller {
         let changes = self.judge(is_leader, has_new_policy);
 
         let records = self.records();
-        let (is_listed, is_upgrading) = match self.origin {
-            Origin::Own { is_upgrading, .. } => (self.has_judged_all(), is_upgrading),
-            Origin::Replicated => (true, false),
-        };
+        let is_listed = matches!(self.origin, Origin::Replicated) || self.has_judged_all();
         let has_new_records = is_listed != self.applied.is_listed || !Arc::ptr_eq(&records, &self.applied.records);
 
         if has_new_policy || has_new_sources || has_new_records {
-            let mut applied = Applied::of(records, &mut self.translator, &self.sources, is_upgrading);
+            let mut applied = Applied::of(records, &mut self.translator, &self.sources);
             let references = applied.objects.values().flat_map(|object| &object.translated.translation.references);
             self.sources.watch(&references.collect(), &self.client, &self.translator.policy);
             applied.explain(&self.sources);
@@ -142,7 +137,7 @@ impl Controller {
 
     fn records(&self) -> Arc<Records> {
         match &self.origin {
-            Origin::Own { records, .. } => records.clone(),
+            Origin::Own { records } => records.clone(),
             Origin::Replicated => self.stored.records.clone(),
         }
     }
@@ -206,7 +201,7 @@ impl Controller {
         watching.last = Some(Pass { basis, changes: changes.clone(), _translations: translations });
         self.translator.forget_unused();
         match &mut self.origin {
-            Origin::Own { records, .. } if **records != wanted => *records = Arc::new(wanted),
+            Origin::Own { records } if **records != wanted => *records = Arc::new(wanted),
             Origin::Own { .. } | Origin::Replicated => {}
         }
         changes

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use pharos_memory::Account;
 use pharos_model::labels::METRIC_NAME;
-use pharos_model::{Feature, LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
 use pharos_query::QueryError;
 
 use super::Reads;
@@ -68,12 +68,9 @@ impl<'a> Index<'a> {
         .boxed()
     }
 
-    /// Returns the bytes of each metric in data files. It lists none while an older node could not tell them.
+    /// Returns the bytes of each metric in data files.
     pub(super) fn stored_bytes(self) -> BoxFuture<'a, Result<BTreeMap<String, u64>, QueryError>> {
         async move {
-            if !self.reads.node.cluster.supports(Feature::StoredBytes) {
-                return Ok(BTreeMap::new());
-            }
             let find = |memory| self.reads.node.stored_bytes(self.request(&[], memory));
             Ok(self.reads.lookups.run(self.tenant, find).await?.0)
         }

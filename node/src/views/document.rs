@@ -103,11 +103,6 @@ impl SourceConfig {
         self.kind.unwrap_or(if self.cloud.is_some() { SourceKind::Managed } else { SourceKind::Generic })
     }
 
-    /// Returns whether it has keys that nodes without `Feature::QuerySettings` reject.
-    pub(super) fn has_service_settings(&self) -> bool {
-        self.kind.is_some() || self.cloud.is_some()
-    }
-
     fn set_directory(&mut self, dir: &Path) {
         self.http.set_directory(dir);
         if let Some(CloudIdentity::Google(google)) = &mut self.cloud {
@@ -133,7 +128,11 @@ impl SourceConfig {
         if views.iter().any(|view| view == tenant.as_str()) {
             return Err("its tenant is a view: list the sources of that view instead");
         }
-        if self.http != HttpClientConfig::default() || self.timeout != TIMEOUT_DEFAULT || self.has_service_settings() {
+        if self.http != HttpClientConfig::default()
+            || self.timeout != TIMEOUT_DEFAULT
+            || self.kind.is_some()
+            || self.cloud.is_some()
+        {
             return Err("`timeout`, `kind`, credentials and the settings of the HTTP client need `urls`");
         }
         Ok(())

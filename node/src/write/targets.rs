@@ -11,7 +11,7 @@ use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_ingest::scrape::target_report::{self, Family, PoolSnapshots, TargetFilter, TargetMetadata};
 use pharos_memory::MemoryKind;
 use pharos_model::matcher::all_match;
-use pharos_model::{Feature, LabelSet, Matcher, Metadata, NodeId, TenantId};
+use pharos_model::{LabelSet, Matcher, Metadata, NodeId, TenantId};
 use pharos_replica::peers::Handlers;
 use pharos_replica::peers::broadcast::ClusterResponse;
 use pharos_replica::{off_thread, peer_request};
@@ -192,10 +192,6 @@ impl App {
     async fn request_for(&self, tenant: &TenantId, request: TargetRequest) -> ClusterResponse<Vec<TargetResponse>> {
         if *tenant == TenantId::anonymous() {
             return self.request_from_all(&request).await;
-        }
-        if !self.node.cluster.supports(Feature::ScrapeTenants) {
-            let warning = "targets with __tenant_id__ are scraped only after all nodes have been upgraded";
-            return ClusterResponse { merged: Vec::new(), warnings: vec![warning.to_owned()] };
         }
         self.request_from_all(&TargetRequest::OfTenant { tenant: tenant.to_string(), request: Box::new(request) }).await
     }

@@ -224,10 +224,6 @@ impl Worker {
 
     async fn report(&self, job: &Backfill, progress: &BackfillProgress) -> Result<(), ReplayError> {
         let mut progress = progress.clone();
-        if !self.app.node.cluster.supports(Feature::SkippedBackfillPeriods) {
-            progress.skipped_evaluations = 0;
-            progress.skipped.clear();
-        }
         if !self.app.node.cluster.supports(Feature::RepairEvidence) {
             progress.removed_series.clear();
             progress.unrepaired.clear();

@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use pharos_emergency::starved;
 use pharos_ingest::scrape::{ScrapeStatus, Starvation, StarvationListener, Target};
-use pharos_model::{Feature, TimestampMs};
+use pharos_model::TimestampMs;
 use pharos_replica::peers::client;
 use pharos_rules::gap::StarvedTarget;
 
@@ -66,9 +66,6 @@ impl StarvationAnnouncer {
 
     async fn announce(&self, targets: Vec<StarvedTarget>) {
         self.node.record_starved(&targets);
-        if !self.node.cluster.supports(Feature::StarvedTargets) {
-            return;
-        }
 
         let locator = &self.node.local.locator;
         let request = AlertingRequest::Starved(targets);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
-use pharos_model::{Feature, Layout, Periods, TenantId, TimeRange};
+use pharos_model::{Layout, Periods, TenantId, TimeRange};
 use tracing::debug;
 
 use crate::App;
@@ -35,7 +35,7 @@ async fn run(app: Arc<App>) {
     let cluster = &app.node.cluster;
     loop {
         pharos_tick::tick(CHECK_INTERVAL).await;
-        if !cluster.supports(Feature::ReplacedSamples) || !cluster.meta_group().status().is_leader {
+        if !cluster.meta_group().status().is_leader {
             continue;
         }
 

@@ -90,6 +90,6 @@ pub(super) fn describe_kept(Kept { reason, labels, ts }: &Kept) -> String {
     format!("{fact}. One is at {} in {labels}", rfc3339(*ts))
 }
 
-fn shortened(text: &str, chars_max: usize) -> String {
+pub(super) fn shortened(text: &str, chars_max: usize) -> String {
     text.chars().take(chars_max).collect()
 }

@@ -20,6 +20,7 @@ use prometheus::{IntCounter, IntGauge};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::changes::shortened;
 use super::fill::{DISPLACED_WARNING, RECORDED_WARNING};
 use super::pass::Pass;
 use super::retries::{PAUSE_MIN, STALL_MAX, Stalls};
@@ -140,7 +141,7 @@ impl Worker {
             }
         }
 
-        progress.error = shortened(&reason);
+        progress.error = shortened(&reason, ERROR_CHARS_MAX);
         let will_retry = pause.is_some();
         if !will_retry {
             progress.state = BackfillState::Failed;
@@ -254,7 +255,7 @@ fn record_missing_results(
     for (planned, counts) in plan.rules.iter().zip(replay.counts()) {
         let Some(error) = &counts.last_error else { continue };
         progress.failed_evaluations += counts.failures;
-        progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()));
+        progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()), ERROR_CHARS_MAX);
         if job.is_repair() {
             changes::note_unrepaired(&mut progress.unrepaired, planned, error);
         }
@@ -263,13 +264,14 @@ fn record_missing_results(
     if progress.failed_evaluations == progress.skipped_evaluations
         && let Some(summary) = skipped::summary(&progress.skipped)
     {
-        progress.rule_error = shortened(&summary);
+        progress.rule_error = shortened(&summary, ERROR_CHARS_MAX);
     }
 }
 
 /// Keeps the first warning or error. A remark gives way to any of those.
 fn record_warning(progress: &mut BackfillProgress, warning: Option<String>, remark: Option<&str>) {
-    let new = warning.map(|warning| shortened(&format!("warning: {warning}"))).or(remark.map(str::to_owned));
+    let new =
+        warning.map(|warning| shortened(&format!("warning: {warning}"), ERROR_CHARS_MAX)).or(remark.map(str::to_owned));
     if let Some(new) = new.filter(|_| ["", RECORDED_WARNING, DISPLACED_WARNING].contains(&progress.rule_error.as_str()))
     {
         progress.rule_error = new;
@@ -286,8 +288,4 @@ fn query_options(app: &App, tenant: &TenantId) -> QueryOptions {
     let mut scope = app.node.limit_reads(ReadScope::of(tenant.clone()));
     scope.oldest_ms.clear();
     QueryOptions { scope: Some(scope), ..QueryOptions::default() }
-}
-
-fn shortened(error: &str) -> String {
-    error.chars().take(ERROR_CHARS_MAX).collect()
 }

@@ -34,7 +34,6 @@ pub struct Alert {
     pub generator_url: Arc<str>,
     /// When a node of the cluster accepted this report of the alert. Of two reports, the newer wins.
     pub updated_at: TimestampMs,
-    /// Earlier releases ignore this field, and show the same times in UTC.
     #[serde(default, skip_serializing_if = "UtcOffsets::is_utc")]
     pub offsets: UtcOffsets,
     /// The labels under which rules know the alert, if they differ from `labels` and the history is recorded.

@@ -2,9 +2,9 @@
 //! disappeared. The store returns handles for new series and reports the handles that it no longer accepts. Both are
 //! handled here, within the same scrape.
 //!
-//! `whole` stores a scrape as one unit. If the store cannot do that, as in an emergency evaluation, the markers follow the samples
-//! in a batch of their own. They come last because they need the handles of all currently exposed series. Markers are never
-//! stored out of order, because a series may have continued in another target's scrape.
+//! `whole` stores a scrape as one unit. If the store cannot do that, as in an emergency evaluation, the markers follow
+//! the samples in a batch of their own. They come last because they need the handles of all currently exposed series.
+//! Markers are never stored out of order, because a series may have continued in another target's scrape.
 
 mod dropped_samples;
 mod whole;

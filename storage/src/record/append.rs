@@ -212,19 +212,17 @@ impl AppendRecordBuilder {
         self.push_fresh(labels, ts, 0.0);
     }
 
-    /// Sets the proposer's time. Nodes that support only version 1 of the cluster protocol cannot decode such a record.
+    /// Sets the proposer's time.
     pub fn set_time(&mut self, time: RecordTime) {
         self.time = time;
     }
 
-    /// Sets whether the samples are deltas. Nodes that do not support version 6 of the cluster protocol cannot decode
-    /// delta records.
+    /// Sets whether the samples are deltas.
     pub fn set_delta(&mut self, is_delta: bool) {
         self.is_delta = is_delta;
     }
 
-    /// Sets the ID of the most recently pushed known delta. Either all samples of a record have one, or none. Nodes
-    /// that do not support version 8 of the cluster protocol cannot decode such a record.
+    /// Sets the ID of the most recently pushed known delta. Either all samples of a record have one, or none.
     pub fn identify_known(&mut self, id: u64) {
         self.known_delta_ids.push(id);
     }
@@ -235,31 +233,27 @@ impl AppendRecordBuilder {
     }
 
     /// Sets the partition's charge from which no series is created. It is encoded only if the record has fresh samples.
-    /// Nodes that do not support version 7 of the cluster protocol cannot decode such a record.
     pub fn set_ceiling(&mut self, bytes: Option<u64>) {
         self.ceiling_bytes = bytes;
     }
 
-    /// Sets [`AppendRecord::has_version_7_rules`]. Nodes that do not support version 7 of the cluster protocol cannot
-    /// decode such a record.
+    /// Sets [`AppendRecord::has_version_7_rules`].
     pub fn use_version_7_rules(&mut self, is_used: bool) {
         self.has_version_7_rules = is_used;
     }
 
     /// Sets [`AppendRecord::limits_active_series`], for a record with the rules of version 7. It is encoded only if
-    /// the limit can take effect. Nodes that do not support version 8 of the cluster protocol cannot decode it.
+    /// the limit can take effect.
     pub fn limit_active_series(&mut self, is_used: bool) {
         self.limits_active_series = is_used && self.limits.series_max != u32::MAX;
     }
 
-    /// Sets [`AppendRecord::creates_series_only`]. Nodes that do not support version 10 of the cluster protocol cannot
-    /// decode such a record.
+    /// Sets [`AppendRecord::creates_series_only`].
     pub fn create_series_only(&mut self, is_used: bool) {
         self.creates_series_only = is_used;
     }
 
-    /// Lets the record store its values as decimals. Nodes that do not support version 8 of the cluster protocol cannot
-    /// decode such a record.
+    /// Lets the record store its values as decimals.
     pub fn allow_decimals(&mut self, is_allowed: bool) {
         self.allows_decimals = is_allowed;
     }

@@ -39,13 +39,13 @@ pub(super) fn floor(kind: RecordKind, tenant: &TenantId, until_ms: TimestampMs) 
 }
 
 /// Encodes a command that freezes the tenant's open late head, if it has this generation and no other head is frozen.
-/// Its response is empty. It needs version 7 of the cluster protocol, as all late samples do.
+/// Its response is empty.
 pub fn freeze_late(tenant: &TenantId, generation: u64) -> Bytes {
     of_generation(RecordKind::FreezeLate, tenant, generation)
 }
 
 /// Encodes a command that chooses series for a release, if `generation` follows that of the head's previous choice. Its
-/// response is empty. It needs version 8 of the cluster protocol.
+/// response is empty.
 pub fn choose_ended(tenant: &TenantId, generation: u64, series: &[SeriesRef]) -> Bytes {
     let mut out = of_generation(RecordKind::ChooseEnded, tenant, generation).to_vec();
     let mut previous = 0;
@@ -73,14 +73,13 @@ pub(super) fn of_generation(kind: RecordKind, tenant: &TenantId, generation: u64
     out.into()
 }
 
-/// Encodes a command that empties all heads of a tenant. Its response is empty. It needs version 7 of the cluster
-/// protocol.
+/// Encodes a command that empties all heads of a tenant. Its response is empty.
 pub fn drop_tenant(tenant: &TenantId) -> Bytes {
     begin(RecordKind::DropTenant, tenant).into()
 }
 
 /// Encodes a command that changes nothing, and returns the time from which the age of the tenant's samples is measured.
-/// [`super::decode_reference_time`] decodes its response. It needs version 7 of the cluster protocol.
+/// [`super::decode_reference_time`] decodes its response.
 pub fn read_reference_time(tenant: &TenantId) -> Bytes {
     begin(RecordKind::ReadReferenceTime, tenant).into()
 }
@@ -98,8 +97,7 @@ pub fn delete_series(tenant: &TenantId, matchers: &[Matcher], range: TimeRange) 
     deletion(RecordKind::DeleteSeries, tenant, matchers, range)
 }
 
-/// Encodes a command like [`delete_series`] that also removes the series that lose all their samples. Nodes that do not
-/// support version 7 of the cluster protocol cannot decode it.
+/// Encodes a command like [`delete_series`] that also removes the series that lose all their samples.
 pub fn delete_and_remove_series(
     tenant: &TenantId,
     matchers: &[Matcher],

@@ -37,7 +37,7 @@ pub enum NewValue {
 }
 
 impl ReplaceCommand {
-    /// Encodes the command, whose response is empty. It needs version 10 of the cluster protocol.
+    /// Encodes the command, whose response is empty.
     pub fn encode(&self) -> Bytes {
         let mut out = begin(RecordKind::ReplaceSamples, &self.tenant);
         for ReplacedSeries { labels, samples } in &self.series {

@@ -171,7 +171,7 @@ impl Store {
             cache: cache.clone(),
             log: Arc::new(DirectLog(partition.clone())),
             metrics: metrics.clone(),
-            rule: SealRule { block_ms: BLOCK_MS, out_of_order_window_ms: 0, grace_ms: 0, ..SealRule::default() },
+            rule: SealRule { block_ms: BLOCK_MS, grace_ms: 0, ..SealRule::default() },
             retention: Keep::default(),
             damage: OnDamage::Fail,
         };

@@ -38,7 +38,6 @@ use crate::source::{
 /// Most scripts have a sample every 30 or 60 s, so each block holds a few samples and the head holds the newest.
 const RULE: SealRule = SealRule {
     block_ms: 240_000,
-    out_of_order_window_ms: 0,
     in_order_slack_ms: 0,
     grace_ms: 90_000,
     idle_grace_ms: 0,

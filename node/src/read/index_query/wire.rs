@@ -141,7 +141,7 @@ impl WireRequest {
             partitions: partitions.iter().map(|partition| partition.0).collect(),
             layout_epoch: None,
             era: None,
-            unconfirmed: request.outage.as_ref().map(|outage| outage.unconfirmed_for_peers()).unwrap_or_default(),
+            unconfirmed: request.outage.as_ref().map(|outage| outage.unconfirmed().clone()).unwrap_or_default(),
         }
     }
 

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use pharos_cluster::meta::{StoredGroup, TenantChange};
 use pharos_model::labels::quote;
-use pharos_node::tenants::{INTERVAL_MS_DEFAULT, MIMIR_GROUP_KEYS, check_names};
+use pharos_node::tenants::{INTERVAL_MS_DEFAULT, check_names};
 use pharos_rules::single_group::{self, SingleGroup};
 
 use super::source_tenants;
@@ -41,12 +41,9 @@ pub(super) async fn set(
     authorized: Authorized,
     body: Body,
 ) -> HandlerResult {
-    let SingleGroup { group: parsed, canonical, has_mimir_settings } =
+    let SingleGroup { group: parsed, canonical } =
         store.parse(body, |app, text| single_group::read(&text, &app.parser_options)).await?;
     let tenants = &store.state.app.tenants;
-    if has_mimir_settings {
-        tenants.require_mimir_settings(MIMIR_GROUP_KEYS).map_err(ApiError::bad_data)?;
-    }
 
     let name = parsed.name.clone();
     let interval_ms = parsed.interval_ms.unwrap_or(INTERVAL_MS_DEFAULT);

@@ -59,7 +59,6 @@ pub fn newer(deletions: &TenantDeletions, known: &TenantDeletions) -> Vec<(Tenan
 
 /// Brings all partitions, and then the metadata, to the state of a marker.
 pub async fn apply(cluster: &RaftNode, tenant: &TenantId, deletion: TenantDeletion) -> Result<(), MetaError> {
-    cluster.meta().check_deletions_supported()?;
     let partitions = (0..cluster.partitions()).map(PartitionId);
     try_join_all(partitions.map(|partition| propose(cluster, partition, tenant.as_str(), deletion))).await?;
     cluster.meta().record_deletion(tenant, deletion).await

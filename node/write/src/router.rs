@@ -289,7 +289,7 @@ impl WriteRouter {
         partitions.iter().try_for_each(|parts| self.check_space(parts.partition))?;
         let mut delayed = Vec::new();
         let linger = if selection.is_repeat { Duration::ZERO } else { batch.linger };
-        let outbox = if partitions.len() > 1 { self.cluster.outbox() } else { None };
+        let outbox = (partitions.len() > 1).then(|| self.cluster.outbox());
         // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
         // reported as duplicates.
         let send = |parts: PartitionParts| self.send(parts, route, linger, outbox.as_ref());

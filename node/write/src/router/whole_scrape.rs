@@ -52,7 +52,7 @@ impl WriteRouter {
             }
         }
 
-        let outbox = if shares.len() > 1 { self.cluster.outbox() } else { None };
+        let outbox = (shares.len() > 1).then(|| self.cluster.outbox());
         let commit = |(partition, share)| self.commit_share(partition, share, route, samples.linger, outbox.as_ref());
         let mut failure = None;
         for committed in join_all(shares.into_iter().map(commit)).await {

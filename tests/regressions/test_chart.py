@@ -111,11 +111,9 @@ def test_nodes_read_monitors_without_a_sidecar_and_secrets_only_in_listed_namesp
     assert [(one["kind"], one["metadata"]["namespace"]) for one in readers] == [("Role", "shop")]
 
 
-def test_the_sidecars_of_the_release_keep_their_files_and_permissions_during_an_upgrade(render):
+def test_reused_values_without_the_newer_keys_keep_their_permissions_and_routes(render):
     added = dict.fromkeys(["namespaceSelector", "alertmanagerConfigs", "prometheus", "trustedNamespaces", "secretNamespaces", "tenants"])
     objects = render(monitors={"enabled": True, "credentials": True, **added})
-    config = next(one for one in of_kind(objects, "ConfigMap") if "prometheus.yml" in one["data"])["data"]["prometheus.yml"]
-    assert "/etc/pharos-monitors/scrape_configs.yml" in config and "/etc/pharos-monitors/rules/*.yaml" in config
     allowed = {(name, verb) for rule in of_kind(objects, "ClusterRole")[0]["rules"] for name in rule.get("resources", []) for verb in rule["verbs"]}
     assert {("secrets", "get"), ("secrets", "watch"), ("servicemonitors", "list")} <= allowed
     (kinds,) = [flag for flag in pod(objects)["spec"]["containers"][0]["args"] if flag.startswith("--kubernetes.kinds=")]

@@ -97,10 +97,6 @@ helm.sh/chart: {{ include "pharos.labelValue" (printf "%s-%s" .Chart.Name .Chart
 {{- end }}
 {{- end }}
 {{- $_ := set $config "scrape_configs" $jobs }}
-{{- /* During an upgrade, the pods of an earlier chart reload this file, and need what their sidecar writes. */}}
-{{- range $key, $file := dict "scrape_config_files" "scrape_configs.yml" "rule_files" "rules/*.yaml" }}
-{{- $_ := set $config $key (append (get $config $key | default list) (printf "/etc/pharos-monitors/%s" $file)) }}
-{{- end }}
 {{- end }}
 {{- toYaml $config }}
 {{- end }}

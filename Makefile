@@ -1,5 +1,5 @@
 # Running and packaging
-#   make run              Starts one node that scrapes itself, at http://localhost:9090.
+#   make run              Starts one node that scrapes itself, at http://localhost:9090. LISTEN=:9090 lets other hosts reach it.
 #   make demo             Starts three nodes on this machine that scrape each other. Both print their notifications, which needs Python 3.
 #                         They use the debug build that the tests use, which is not for production.
 #   make demo REGIONS=2   Starts two clusters of one node each, and a view of both.
@@ -62,7 +62,7 @@
 #   make versus           Benchmarks Pharos beside the peers that are installed. docs/performance.md names its inputs.
 
 CARGO ?= cargo
-LISTEN ?= 0.0.0.0:9090
+LISTEN ?= 127.0.0.1:9090
 # The binary reports this revision, which tells two builds of one version apart.
 REVISION ?= $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
 FUZZ_SECONDS ?= 60

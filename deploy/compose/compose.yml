@@ -14,6 +14,9 @@ x-node: &node
     - --object-store=s3://pharos/demo
     - --storage.tsdb.retention.time=15d
     - --web.enable-admin-api
+    # Pushes to the ports on localhost arrive from the gateway of the private network.
+    - --web.enable-remote-write-receiver
+    - --web.enable-otlp-receiver
     - --web.shutdown-delay=1s
     - --cluster.name=demo
     - --cluster.listen-address=:9095

@@ -75,7 +75,7 @@ make_volumes >/dev/null
 kubectl create namespace monitoring >/dev/null
 # What the chart makes has to fit the strictest rules for pods.
 kubectl label namespace monitoring pod-security.kubernetes.io/{enforce,warn}=restricted >/dev/null
-for values in '{}' '{replicas: 1, rbac: {clusterWide: false}, networkPolicy: {enabled: false}}' \
+for values in '{}' '{push: {remoteWrite: true, otlp: true}}' '{replicas: 1, rbac: {clusterWide: false}, networkPolicy: {enabled: false}}' \
 	'{objectStore: {accessKeyId: a, secretAccessKey: b, endpoint: "http://store:8333"}, dashboards: {enabled: true}, persistence: {storageClass: fast}}' \
 	'{monitors: {enabled: true, selector: "release in (a, b)", credentials: true}}' '{networkPolicy: {from: [{podSelector: {matchLabels: {app: grafana}}}]}, extraEnv: [{name: A, value: b}], tolerations: [{operator: Exists}]}'; do
 	echo "the API takes $values"

@@ -1,15 +1,16 @@
 //! The server's command line flags. The parser, the help text and `/api/v1/status/flags` are all generated from one
 //! table.
 //!
-//! Flags that Prometheus also has use its names and defaults. The syntax is that of kingpin, which Prometheus uses:
-//! `--flag=value` or `--flag value`, and `--flag` or `--no-flag` for booleans. A flag can be repeated only if its help
-//! says so.
+//! Flags that Prometheus also has use its names and, apart from those in `exposure`, its defaults. The syntax is that
+//! of kingpin, which Prometheus uses: `--flag=value` or `--flag value`, and `--flag` or `--no-flag` for booleans. A flag
+//! can be repeated only if its help says so.
 
 mod alertmanager;
 mod as_alertmanager;
 mod cluster;
 #[cfg(test)]
 mod compatibility_tests;
+mod exposure;
 mod features;
 mod kubernetes;
 mod limits;
@@ -33,6 +34,7 @@ use pharos_storage::record::StartTimestampMode;
 
 pub use alertmanager::{AlertmanagerFlags, grammar};
 pub use as_alertmanager::alertmanager_command;
+pub use exposure::{OTLP_RECEIVER, REMOTE_WRITE_RECEIVER, Senders};
 pub use features::FEATURES;
 use features::{AUTO_RELOAD, CONCURRENT_RULES};
 pub use kubernetes::KubernetesFlags;
@@ -80,8 +82,10 @@ pub struct ServerFlags {
     pub web_route_prefix: String,
     pub web_lifecycle: bool,
     pub web_admin_api: bool,
-    pub web_remote_write: bool,
-    pub web_otlp: bool,
+    pub web_remote_write: Senders,
+    /// Who may import blocks and start backfills.
+    pub web_imports: Senders,
+    pub web_otlp: Senders,
     pub web_pushgateway: bool,
     pub web_mimir_api: bool,
     pub web_page_title: String,
@@ -189,6 +193,7 @@ impl ServerFlags {
         let mut flags = Self::from_texts(texts, FLAGS.iter().filter_map(|flag| warning(matches, flag)).collect())?;
         flags.is_query_memory_given =
             FLAGS.iter().any(|flag| flag.name == "query.max-memory" && is_given(matches, flag));
+        flags.apply_default_exposure(matches);
 
         if is_unsaid {
             // A retention for downsampled data asks for that data. It would otherwise keep nothing.
@@ -219,6 +224,7 @@ impl ServerFlags {
             "" => external_prefix.clone(),
             given => prefix(given),
         };
+        let senders = |flag: &'static str| if read.bool(flag) { Senders::Anybody } else { Senders::Nobody };
 
         Ok(Self {
             config_file: PathBuf::from(&texts["config.file"]),
@@ -240,8 +246,9 @@ impl ServerFlags {
             web_external_url: external_url,
             web_lifecycle: read.bool("web.enable-lifecycle"),
             web_admin_api: read.bool("web.enable-admin-api"),
-            web_remote_write: read.bool("web.enable-remote-write-receiver"),
-            web_otlp: read.bool("web.enable-otlp-receiver"),
+            web_remote_write: senders(REMOTE_WRITE_RECEIVER),
+            web_imports: senders(REMOTE_WRITE_RECEIVER),
+            web_otlp: senders(OTLP_RECEIVER),
             web_mimir_api: read.bool("web.enable-mimir-api"),
             web_pushgateway: read.bool("web.enable-pushgateway"),
             web_page_title: texts["web.page-title"].clone(),
@@ -392,10 +399,9 @@ mod tests {
     fn defaults_are_those_of_prometheus() {
         let flags = parse(&[]).unwrap();
         assert_eq!(flags.texts["query.timeout"], "2m");
-        assert_eq!(flags.listen_addresses, ["0.0.0.0:9090"]);
         assert_eq!(flags.query_samples_max, 50_000_000);
         assert_eq!(flags.query_results_cache_bytes, 32 << 20);
-        assert!(!flags.web_lifecycle && flags.web_remote_write);
+        assert!(!flags.web_lifecycle);
         assert!(flags.warnings.is_empty());
     }
 
@@ -411,7 +417,7 @@ mod tests {
         ])
         .unwrap();
         assert_eq!(flags.node.storage_path, PathBuf::from("/tmp/x"));
-        assert!(flags.web_lifecycle && !flags.web_remote_write);
+        assert!(flags.web_lifecycle && flags.web_remote_write == Senders::Nobody);
         assert_eq!(flags.listen_addresses, [":1", "[::1]:2"]);
     }
 

@@ -8,7 +8,7 @@ mod ingestion;
 mod queries;
 mod store;
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -105,7 +105,7 @@ async fn start_app(
     let documents = node.meta().documents().latest();
     let (mut config, rule_files) = config::first(&flags, files.loaded, files.rules, node, clock);
     let limits = configure_store(node, &flags, &config.loaded, &documents);
-    let address = external_address(&flags, process.uses_tls);
+    let address = external_address(&flags, process.web, process.uses_tls);
     let prometheus_data = add_notices(&mut flags, &address);
 
     let queries = Queries::start(&store, &flags, &config.loaded)?;
@@ -272,8 +272,8 @@ fn start_tasks(
 }
 
 /// Returns the address at which users reach this node: the external URL, or else the host name and the first listen
-/// port.
-fn external_address(flags: &ServerFlags, uses_tls: bool) -> ExternalAddress {
+/// port. `web` is the address of the first listener.
+fn external_address(flags: &ServerFlags, web: SocketAddr, uses_tls: bool) -> ExternalAddress {
     let first = flags.listen_addresses.first().map_or("", String::as_str);
     let listen_port = first.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(0);
     match flags.web_external_url.split_once("://") {
@@ -283,7 +283,12 @@ fn external_address(flags: &ServerFlags, uses_tls: bool) -> ExternalAddress {
             listen_port,
         },
         None => {
-            let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+            // The host name does not lead to a node that listens only on loopback.
+            let name = if flags.listen_addresses.len() == 1 && web.ip() == Ipv4Addr::LOCALHOST {
+                "localhost".to_owned()
+            } else {
+                rustix::system::uname().nodename().to_string_lossy().into_owned()
+            };
             let scheme = if uses_tls { "https" } else { "http" };
             ExternalAddress { scheme: scheme.into(), host: format!("{name}:{listen_port}"), listen_port }
         }

@@ -86,7 +86,7 @@ fn entries_are_counted_while_a_body_is_decoded() {
 
     let series: String = (0..100_000).map(|i| format!("m{{i=\"{i}\"}} 1\n")).collect();
     check(node.post("/pushgateway/metrics/job/a", &[], series.as_bytes()), 400, "more than 1048576 bytes");
-    let line = format!("POST /api/v1/import HTTP/1.1\r\ncontent-length: {}\r\n\r\n", 65 << 20);
+    let line = format!("POST /api/v1/import HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n", 65 << 20);
     let mut stream = std::net::TcpStream::connect(&node.address).unwrap();
     stream.write_all(line.as_bytes()).unwrap();
     let mut status = [0; 12];

@@ -182,6 +182,7 @@ def test_other_pods_reach_no_admin_route(render, group, pharos, tmp_path):
     assert {route for route, (status, _) in responses.items() if status == 401} == ADMIN_ROUTES
     assert [route for route, (status, body) in responses.items() if status == 0 or b"hunter2" in body] == []
     assert total(server, "m") == 1
+    assert [responses[f"POST /api/v1/{path}"][0] for path in ["write", "otlp/v1/metrics", "import"]] == [503, 503, 403]
 
     # A mode that only reports must not open what was closed.
     assert server.ask("PUT", "/api/v1/config/documents/auth.yml?expected=0", b"mode: report")[0] == 200
@@ -189,6 +190,15 @@ def test_other_pods_reach_no_admin_route(render, group, pharos, tmp_path):
     for headers in [forwarded, forwarded | other_token, {"Host": "pharos.example"}, {"X-Prometheus-Scrape-Timeout-Seconds": "10"}]:
         assert server.ask("GET", document, headers=headers)[0] == 401, headers
     assert b"hunter2" in server.ask("GET", document, headers=other_token)[1]
+
+
+def test_values_open_the_receivers(render):
+    def flags(**values):
+        return [flag for flag in pod(render(**values))["spec"]["containers"][0]["args"] if flag.endswith("-receiver")]
+
+    assert flags() == []
+    assert flags(push={"remoteWrite": True}) == ["--web.enable-remote-write-receiver"]
+    assert flags(push={"otlp": True}) == ["--web.enable-otlp-receiver"]
 
 
 def test_hooks_and_holders_of_the_generated_token_reach_admin_routes(render, group, pharos, tmp_path):

@@ -1,5 +1,6 @@
 """Long URLs, tenant headers, foreign origins and secrets."""
 
+import hashlib
 import json
 import os
 import stat
@@ -8,10 +9,11 @@ from urllib.parse import urlencode
 import pytest
 from routes import routes, send
 from samples import ADMIN, LIFECYCLE, ONE_PARTITION, compressed, now, push_document, query, series, total, url, write
-from servers import WRITE_HEADERS, eventually
+from servers import COMMON_FLAGS, WRITE_HEADERS, eventually
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 DELETE = "/api/v1/admin/tsdb/delete_series"
+FORWARDED = {"X-Forwarded-For": "192.0.2.1"}
 ALERTMANAGER_CONFIG = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n"
 
 
@@ -170,6 +172,43 @@ def test_a_node_on_loopback_serves_only_its_own_names(group, pharos):
     assert total(server, 'count({__name__=~"m|n"})') == 1
     for host in ["localhost", "[::1]:1234", "metrics.example"]:
         assert server.ask("GET", "/api/v1/labels", headers={"Host": host})[0] == 200, host
+
+
+def push_statuses(server, headers):
+    """Returns the statuses of remote write, OTLP, an import and a backfill. The last two lack their parameters."""
+    responses = [
+        server.ask("POST", "/api/v1/write", compressed(series("m", [now()])), WRITE_HEADERS | headers),
+        server.ask("POST", "/otlp/v1/metrics", b"{}", {"Content-Type": "application/json"} | headers),
+        server.ask("GET", "/api/v1/import", headers=headers),
+        server.ask("POST", "/api/v1/rules/backfills", headers=headers),
+    ]
+    assert all(b"-receiver" in body for status, body in responses if status in (403, 404, 503)), responses
+    return [status for status, _ in responses]
+
+
+def test_other_hosts_push_only_with_an_enforced_policy(server):
+    """The release stored the samples of anybody."""
+    assert push_statuses(server, FORWARDED) == [503, 503, 403, 403]
+    assert query(server, "m") == []
+    assert push_statuses(server, {}) == [204, 200, 400, 400]
+
+    token = "pharos_" + "A" * 43
+    grants = [{"roles": ["operator"]}, {"roles": ["write", "admin"], "tenants": ["*"]}]
+    policy = {"identities": [{"name": "a", "token_sha256": hashlib.sha256(token.encode()).hexdigest(), "grants": grants}]}
+    sender = FORWARDED | {"Authorization": f"Bearer {token}"}
+    push_document(server, "auth.yml", json.dumps(policy | {"mode": "report"}))
+    assert push_statuses(server, sender) == [503, 503, 403, 403]
+    assert server.ask("PUT", "/api/v1/config/documents/auth.yml?expected=1", json.dumps(policy).encode())[0] == 200
+    eventually("the policy is enforced", lambda: push_statuses(server, sender) == [204, 200, 400, 400], 30)
+
+
+def test_the_link_prometheus_opens_only_the_receivers_that_its_flags_name(group, pharos, tmp_path):
+    """The release opened all of them."""
+    link = tmp_path / "prometheus"
+    link.symlink_to(pharos)
+    server = group.start([str(link), *COMMON_FLAGS, ONE_PARTITION, "--web.enable-otlp-receiver"]).ready()
+    assert push_statuses(server, FORWARDED) == [404, 200, 403, 403]
+    assert push_statuses(server, {}) == [404, 200, 400, 400]
 
 
 @pytest.mark.parametrize(

@@ -59,7 +59,7 @@ def test_sums_by_tenant_equal_what_was_sent_across_a_failover(group, pharos):
 
 def test_each_reason_of_one_request_leads_to_its_tenant_client_and_series(group, pharos):
     """The release counted refusals only by reason, and logged none."""
-    server = group.pharos(pharos, ONE_PARTITION, ADMIN).ready()
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, "--web.enable-remote-write-receiver").ready()
     limits = {"max_global_series_per_user": 3, "max_label_value_length": 30, "out_of_order_time_window": "10m"}
     set_limits(server, {"a": limits | {"accept_ha_samples": True, "ha_max_clusters": 1}})
     at = now()

@@ -94,6 +94,12 @@ web:
     # Set this if a public authority has signed the certificate. The Secret then needs no ca.crt.
     publicCa: false
 
+# Let every client that reaches port 9090 push samples. Clients with a role in an enforced auth.yml need neither value.
+push:
+  # Remote write and imports.
+  remoteWrite: false
+  otlp: false
+
 # Record which metrics are read, for `pharos usage`. This adds the metric pharos_usage to each tenant.
 recordUsage: false
 

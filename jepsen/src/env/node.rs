@@ -124,7 +124,8 @@ impl Node {
         command.arg("server").arg(format!("--config.file={}", self.config().display()));
         command.arg(format!("--storage.path={}", self.data().display()));
         command.arg(format!("--web.listen-address={}", self.address.api)).args(&options.flags);
-        command.arg("--web.enable-lifecycle");
+        // The clients may be in another network namespace.
+        command.args(["--web.enable-lifecycle", "--web.enable-remote-write-receiver"]);
         if options.alertmanager.is_some() && !self.is_old {
             command.arg(format!("--alertmanager.config.file={}", self.alertmanager_config().display()));
         }

@@ -14,6 +14,7 @@ pub fn spawn(pharos: &Path, folder: &Path, host: IpAddr) -> Result<(String, Chil
     let api = TcpListener::bind((host, 0))?.local_addr()?.to_string();
     let mut command = Command::new(fs::canonicalize(pharos)?);
     command.args(["server", "--cluster.partitions=1", &format!("--web.listen-address={api}")]).current_dir(folder);
+    command.arg("--web.enable-remote-write-receiver");
     command.stdout(Stdio::null()).stderr(File::create(folder.join("log"))?).kill_on_drop(true);
     Ok((api, command.spawn()?))
 }

@@ -184,12 +184,7 @@ impl ServerFlags {
             }
         }
 
-        for (name, text) in [
-            ("config.file", NOTHING),
-            ("web.enable-remote-write-receiver", "false"),
-            ("web.enable-otlp-receiver", "false"),
-            ("web.enable-lifecycle", "true"),
-        ] {
+        for (name, text) in [("config.file", NOTHING), ("web.enable-lifecycle", "true")] {
             texts.insert(name.to_owned(), text.to_owned());
         }
 
@@ -285,7 +280,8 @@ mod tests {
             (flags.listen_addresses.as_slice(), flags.node.storage_path),
             ([":9093".to_owned()].as_slice(), "data/".into())
         );
-        assert!(flags.node.is_only_alertmanager && flags.web_lifecycle && !flags.web_remote_write && !flags.web_otlp);
+        assert!(flags.node.is_only_alertmanager && flags.web_lifecycle);
+        assert_eq!([flags.web_remote_write, flags.web_imports, flags.web_otlp], [crate::flags::Senders::Nobody; 3]);
         assert_eq!((flags.node.cluster, flags.warnings), (None, vec![]));
     }
 

@@ -70,6 +70,7 @@ pub(super) const fn ignored_switch(name: &'static str, default: &'static str, re
     Flag { name, alias: None, kind: Kind::Bool, default, effect: Effect::Ignored(reason), help: "" }
 }
 
+pub(super) const LISTEN_ADDRESS: &str = "web.listen-address";
 pub(super) const DELETE_DELAY: &str = "object-store.delete-delay";
 pub(super) const RESTORE_FROM: &str = "object-store.restore-from";
 pub(super) const STATE_KEY_FILE: &str = "object-store.state-key-file";
@@ -107,10 +108,10 @@ pub(super) const FLAGS: &[Flag] = &[
     Flag {
         kind: Kind::Repeated("HOST:PORT"),
         ..text(
-            "web.listen-address",
+            LISTEN_ADDRESS,
             "",
-            "0.0.0.0:9090",
-            "Address to listen on for the API, the web UI and telemetry. Repeatable.",
+            "127.0.0.1:9090",
+            "Address to listen on for the API, the web UI and telemetry. Repeatable. Without it, the nodes of a cluster and the link prometheus listen on 0.0.0.0:9090.",
         )
     },
     text(
@@ -229,20 +230,14 @@ pub(super) const FLAGS: &[Flag] = &[
     text("web.route-prefix", "PATH", "", "Prefix of all internal routes. Defaults to the path of --web.external-url."),
     switch("web.enable-lifecycle", "Enable reload and shutdown by HTTP request."),
     switch("web.enable-admin-api", "Enable the API for admin control actions."),
-    Flag {
-        default: "true",
-        ..switch(
-            "web.enable-remote-write-receiver",
-            "Accept remote write requests. On unless --no-web.enable-remote-write-receiver is given.",
-        )
-    },
-    Flag {
-        default: "true",
-        ..switch(
-            "web.enable-otlp-receiver",
-            "Accept OpenTelemetry (OTLP) metrics. On unless --no-web.enable-otlp-receiver is given.",
-        )
-    },
+    switch(
+        "web.enable-remote-write-receiver",
+        "Accept remote write, imports and backfills from any host. Without it, they need a local client or an enforced auth.yml, and the link prometheus accepts no remote write. --no-web.enable-remote-write-receiver turns them off.",
+    ),
+    switch(
+        "web.enable-otlp-receiver",
+        "Accept OpenTelemetry (OTLP) metrics from any host. Without it, they need a local client or an enforced auth.yml, and the link prometheus accepts none. --no-web.enable-otlp-receiver turns them off.",
+    ),
     switch(
         "web.enable-pushgateway",
         "Serve the Pushgateway API at /pushgateway, to which batch jobs can push metrics.",

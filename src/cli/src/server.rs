@@ -21,10 +21,10 @@ const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// `program` is the name under which the binary was invoked.
 pub(crate) fn run(matches: &ArgMatches, program: &str, manual: &'static Manual) -> anyhow::Result<ExitCode> {
-    let mut flags = ServerFlags::from_matches(matches);
-    if let Ok(ServerFlags { node, .. }) = &mut flags {
-        node.has_default_retention |= program == "prometheus" && node.cluster.is_none();
-    }
+    let flags = match program {
+        "prometheus" => ServerFlags::from_prometheus(matches),
+        _ => ServerFlags::from_matches(matches),
+    };
     serve(flags, manual)
 }
 

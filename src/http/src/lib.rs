@@ -29,6 +29,7 @@ mod paths;
 mod patterns;
 pub mod process;
 mod profiles;
+mod push_client;
 mod pushgateway;
 mod read_scope;
 mod refusals;

@@ -8,19 +8,27 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::otlp::{Admission, ExportError, ExportHeaders, Format};
 use pharos_ingest::receive::{WriteError, WriteSummary};
+use pharos_node::flags::{OTLP_RECEIVER, Senders};
 use serde::Serialize;
 
 use super::authorization::Authorized;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
+use super::push_client::PushClient;
 use super::write::{RateCharge, Sender};
 use crate::HttpState;
 
 const PROTOBUF: &str = "application/x-protobuf";
 const JSON: &str = "application/json";
 
-pub(crate) async fn export(State(state): State<HttpState>, authorized: Authorized, request: Request) -> Response {
-    if !state.app.flags.web_otlp {
+pub(crate) async fn export(
+    State(state): State<HttpState>,
+    authorized: Authorized,
+    client: PushClient,
+    request: Request,
+) -> Response {
+    let senders = state.app.flags.web_otlp;
+    if senders == Senders::Nobody {
         let text = "otlp write receiver needs to be enabled with --web.enable-otlp-receiver\n";
         return (StatusCode::NOT_FOUND, text).into_response();
     }
@@ -29,6 +37,10 @@ pub(crate) async fn export(State(state): State<HttpState>, authorized: Authorize
         Ok(tenant) => Sender::new(&state.app, tenant, head),
         Err(error) => return Rejection::Tenant(error).respond(format_of(&head.headers)),
     };
+    if let Err(error) = client.check_push(senders, OTLP_RECEIVER) {
+        sender.record_api_error(&error);
+        return Rejection::Tenant(error).respond(format_of(&sender.request.headers));
+    }
 
     match store(&state, &sender, body).await {
         Ok(response) => response,

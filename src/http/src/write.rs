@@ -13,6 +13,7 @@ use pharos_ingest::receive::{WriteError, WriteSummary};
 use pharos_ingest::remote_write::{Admission, RequestHeaders, Version};
 use pharos_model::TenantId;
 use pharos_node::App;
+use pharos_node::flags::{REMOTE_WRITE_RECEIVER, Senders};
 use pharos_remote_write::manager::CLUSTER_HEADER;
 
 pub(super) use self::rate_charge::RateCharge;
@@ -20,10 +21,17 @@ pub(super) use self::sender::Sender;
 use super::authorization::Authorized;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
+use super::push_client::PushClient;
 use crate::HttpState;
 
-pub(crate) async fn remote_write(State(state): State<HttpState>, authorized: Authorized, request: Request) -> Response {
-    if !state.app.flags.web_remote_write {
+pub(crate) async fn remote_write(
+    State(state): State<HttpState>,
+    authorized: Authorized,
+    client: PushClient,
+    request: Request,
+) -> Response {
+    let senders = state.app.flags.web_remote_write;
+    if senders == Senders::Nobody {
         return (
             StatusCode::NOT_FOUND,
             "remote write receiver needs to be enabled with --web.enable-remote-write-receiver",
@@ -35,6 +43,10 @@ pub(crate) async fn remote_write(State(state): State<HttpState>, authorized: Aut
         Ok(tenant) => Sender::new(&state.app, tenant, head),
         Err(error) => return error.into_response(),
     };
+    if let Err(error) = client.check_push(senders, REMOTE_WRITE_RECEIVER) {
+        sender.record_api_error(&error);
+        return error.into_response();
+    }
 
     let (version, written) = write(&state, &sender, body).await;
     match &written {

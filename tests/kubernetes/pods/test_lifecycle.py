@@ -12,6 +12,7 @@ from release import CHART, NODES, TIMEOUT, Release
 
 # Longer than a pod takes to stop once it has the permission.
 DRAIN_SECONDS = 40
+PUSH = {"remoteWrite": True}
 
 
 @pytest.fixture(scope="module")
@@ -20,7 +21,7 @@ def release(api, shop):
     if os.environ["RELEASED"]:
         release.install(Path(os.environ["WORK"]) / "released/deploy/helm/pharos", "released", **shop.values())
     else:
-        release.install(CHART, "new", **shop.values())
+        release.install(CHART, "new", push=PUSH, **shop.values())
     yield release
     release.remove()
 
@@ -42,7 +43,7 @@ def test_an_installation_scrapes_and_alerts(step, client):
 
 def test_an_upgrade_keeps_the_rules_and_leaves_no_sidecars(step, release, client):
     with step():
-        release.upgrade(image={"tag": "new"})
+        release.upgrade(image={"tag": "new"}, push=PUSH)
         wait_until("the nodes read the objects", lambda: "prometheusRule/shop/shop" in json.dumps(client.data("/api/v1/rules")))
     assert [len(pod["spec"]["containers"]) for pod in release.pods().values()] == [1, 1, 1]
 

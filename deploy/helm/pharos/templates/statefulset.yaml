@@ -99,6 +99,12 @@ spec:
             {{- if $webSecret }}
             - --web.config.file=/etc/pharos-web/web.yml
             {{- end }}
+            {{- if (.Values.push).remoteWrite }}
+            - --web.enable-remote-write-receiver
+            {{- end }}
+            {{- if (.Values.push).otlp }}
+            - --web.enable-otlp-receiver
+            {{- end }}
             - --web.shutdown-delay=10s
             # For `pharos cluster drain` and `remove`. The operator token restricts it.
             - --web.enable-admin-api

@@ -6,6 +6,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use pharos_cluster::meta::{Backfill, BackfillChange, BackfillMode, Backfills, SkippedPeriod};
 use pharos_model::TenantId;
+use pharos_node::flags::{REMOTE_WRITE_RECEIVER, Senders};
 use pharos_node::{App, backfill};
 use serde_json::{Value, json};
 
@@ -14,12 +15,15 @@ use super::{admin, success, warned};
 use crate::authorization::Authorized;
 use crate::error::{ApiError, ErrorType};
 use crate::params::Params;
+use crate::push_client::PushClient;
 
 pub(super) async fn create(
     State(app): State<Arc<App>>,
     authorized: Authorized,
+    client: PushClient,
     params: Params,
 ) -> Result<Response, ApiError> {
+    check_client(&app, client)?;
     start(&app, authorized.tenant()?, &params, BackfillMode::Fill).await
 }
 
@@ -27,18 +31,26 @@ pub(super) async fn create(
 pub(super) async fn replace(
     State(app): State<Arc<App>>,
     authorized: Authorized,
+    client: PushClient,
     params: Params,
 ) -> Result<Response, ApiError> {
     admin::allowed(&app)?;
+    check_client(&app, client)?;
     let mode = if params.flag("dry_run")? { BackfillMode::Preview } else { BackfillMode::Replace };
     start(&app, authorized.tenant()?, &params, mode).await
 }
 
-async fn start(app: &Arc<App>, tenant: TenantId, params: &Params, mode: BackfillMode) -> Result<Response, ApiError> {
-    if !app.flags.web_remote_write {
-        let reason = "a backfill stores samples, which requires --web.enable-remote-write-receiver";
-        return Err(ApiError::new(ErrorType::NotFound, reason));
+fn check_client(app: &App, client: PushClient) -> Result<(), ApiError> {
+    let reason = "a backfill stores samples, which requires --web.enable-remote-write-receiver";
+    match app.flags.web_imports {
+        Senders::Nobody => Err(ApiError::new(ErrorType::NotFound, reason)),
+        // These are admin routes, which no stranger reaches on a node with an operator token.
+        _ if app.auth.has_operator_token() => Ok(()),
+        senders => client.check_command(senders, REMOTE_WRITE_RECEIVER),
     }
+}
+
+async fn start(app: &Arc<App>, tenant: TenantId, params: &Params, mode: BackfillMode) -> Result<Response, ApiError> {
     let range = past_range(app, params, None)?;
     let rules = params.get("rules").ok_or_else(|| ApiError::invalid_parameter("rules", "must be a rule file"))?;
     let file = params.get("file").unwrap_or_default();

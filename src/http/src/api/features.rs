@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::response::Response;
 use pharos_config::DiscoveryConfigs;
 use pharos_node::App;
-use pharos_node::flags::ServerFlags;
+use pharos_node::flags::{Senders, ServerFlags};
 use pharos_promql::{Function, ParserOptions};
 
 use super::success;
@@ -42,9 +42,9 @@ fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, A
                     ("lifecycle", flags.web_lifecycle),
                     ("openapi_3.1", false),
                     ("openapi_3.2", false),
-                    ("otlp_write_receiver", flags.web_otlp),
+                    ("otlp_write_receiver", flags.web_otlp != Senders::Nobody),
                     ("query_cost", false),
-                    ("remote_write_receiver", flags.web_remote_write),
+                    ("remote_write_receiver", flags.web_remote_write != Senders::Nobody),
                     ("search", false),
                 ])
                 .collect(),

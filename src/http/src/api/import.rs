@@ -9,6 +9,7 @@ use pharos_maintenance::import::ImportRefused;
 use pharos_maintenance::import_part::{PART_BYTES_MAX, is_block_name};
 use pharos_model::TimestampMs;
 use pharos_node::App;
+use pharos_node::flags::{REMOTE_WRITE_RECEIVER, Senders};
 use serde_json::json;
 
 use super::super::body::BodyError;
@@ -17,12 +18,16 @@ use super::super::params::Params;
 use super::success;
 use crate::HttpState;
 use crate::authorization::Authorized;
+use crate::push_client::PushClient;
 
-/// Checks that the remote-write receiver is enabled, because an import also ingests samples.
-fn enabled(app: &App) -> Result<(), ApiError> {
+/// Imports follow the flag of the remote-write receiver, because they also ingest samples.
+fn check_client(app: &App, client: PushClient) -> Result<(), ApiError> {
     let reason =
         "remote write receiver needs to be enabled with --web.enable-remote-write-receiver, which imports also require";
-    if app.flags.web_remote_write { Ok(()) } else { Err(ApiError::new(ErrorType::NotFound, reason)) }
+    match app.flags.web_imports {
+        Senders::Nobody => Err(ApiError::new(ErrorType::NotFound, reason)),
+        senders => client.check_command(senders, REMOTE_WRITE_RECEIVER),
+    }
 }
 
 /// Returns the import progress of `block`, and the time from which samples would be retained once samples up to
@@ -30,9 +35,10 @@ fn enabled(app: &App) -> Result<(), ApiError> {
 pub(crate) async fn state(
     State(app): State<Arc<App>>,
     authorized: Authorized,
+    client: PushClient,
     params: Params,
 ) -> Result<Response, ApiError> {
-    enabled(&app)?;
+    check_client(&app, client)?;
     let block = params.get("block").filter(|name| is_block_name(name));
     let block = block.ok_or_else(|| ApiError::bad_data("parameter \"block\" must be the name of a block"))?;
     let newest_ms = params.time_or("newest", TimestampMs::MIN)?;
@@ -46,9 +52,10 @@ pub(crate) async fn state(
 pub(crate) async fn part(
     State(HttpState { app, bodies, .. }): State<HttpState>,
     authorized: Authorized,
+    client: PushClient,
     body: Body,
 ) -> Result<Response, ApiError> {
-    enabled(&app)?;
+    check_client(&app, client)?;
     let tenant = authorized.tenant()?;
     let part = bodies.read(body, PART_BYTES_MAX).await.map_err(|error| match error {
         BodyError::TooLarge { .. } => ApiError::new(ErrorType::TooLarge, error.to_string()),

@@ -76,7 +76,8 @@ pub struct ClusterStatus {
     /// An announced deletion, and nodes that disagree about the retention. The storage layer fills it in.
     #[serde(default)]
     pub retention_problems: Vec<String>,
-    /// The files and targets that have differed between nodes for a minute. The node fills it in.
+    /// The files and targets that have differed between nodes for a minute, and the documents that no node reads. The
+    /// node fills it in.
     #[serde(default)]
     pub input_problems: Vec<String>,
     /// The recorded series that a repair has left wrong. The node fills it in.

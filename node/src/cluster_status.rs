@@ -20,7 +20,7 @@ use pharos_watch::Latest;
 
 use crate::Node;
 use crate::alerting::late_sources;
-use crate::config::ConfigReport;
+use crate::config::{ConfigReport, unknown_documents};
 use crate::peers::membership;
 
 /// Timeout for a peer's configuration report. A peer that does not respond in time is omitted.
@@ -43,7 +43,8 @@ impl Node {
         Box::pin(async move {
             let status = self.status_of_groups().await;
             let retention_problems = self.admin.retention_coordinator.report().problems;
-            let input_problems = self.input_differences.lock().problems();
+            let mut input_problems = self.input_differences.lock().problems();
+            input_problems.extend(unknown_documents::problems(&self.meta().documents().latest()));
             let jobs = self.meta().backfills().latest();
             let jobs = Vec::from_iter(jobs.iter().map(|job| &**job));
             let recording_problems = late_sources::problems::of_repairs(&jobs, self.clock().now_ms());

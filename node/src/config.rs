@@ -5,6 +5,7 @@ mod removals;
 mod report;
 mod source;
 mod strict;
+pub(crate) mod unknown_documents;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use pharos_cluster::meta::{Documents, RETENTION_RECORD_DOCUMENT};
 use pharos_cluster::status::NodeName;
 use pharos_config::{ConfigError, Loaded};
 use pharos_maintenance::retention::RetentionRules;
-use pharos_maintenance::retention_rules::RETENTION_DOCUMENT;
+use pharos_maintenance::retention_rules::{AWAITED_DOCUMENT, RETENTION_DOCUMENT};
 use pharos_model::{Clock, TimestampMs, metrics};
 use pharos_watch::Latest;
 use pharos_write::tenant_limits::{self, LIMITS_DOCUMENT};
@@ -332,8 +333,7 @@ impl App {
         publish(&config, &self.node);
     }
 
-    /// Validates the text of a document as `pharos check config` would. Returns its warnings, or the error. Documents
-    /// that no node applies are not validated.
+    /// Validates the text of a document as `pharos check config` would. Returns its warnings, or the error.
     pub fn check_document(&self, name: &str, text: &str) -> Result<Vec<String>, String> {
         if [LIMITS_DOCUMENT, RETENTION_DOCUMENT, AUTH_DOCUMENT].contains(&name) {
             check_unambiguous(text)?;
@@ -348,7 +348,8 @@ impl App {
             AUTH_DOCUMENT => self.auth.check(text, self.clock.now_ms()),
             VIEWS_DOCUMENT => check_unambiguous(text).and_then(|()| self.views.check(text)).map(|()| Vec::new()),
             RETENTION_RECORD_DOCUMENT => Err("only nodes write it: use `pharos cluster retention`".to_owned()),
-            _ => Ok(Vec::new()),
+            AWAITED_DOCUMENT => Err("only a restore writes it: push the documents that it lists".to_owned()),
+            _ => unknown_documents::check(&self.node.meta().documents().latest(), name, text).map(|()| Vec::new()),
         }
     }
 

@@ -44,6 +44,15 @@ def test_a_push_names_the_limits_that_it_removes(group, pharos, tmp_path):
     assert "removes series_limit of tenant a" in output(pharos, "cluster", "config", "push", file.name, file, f"--url={url(server)}")
 
 
+def test_a_document_that_no_node_reads_is_refused(group, pharos, tmp_path):
+    """The release stored auth.yaml, and stayed open to everyone."""
+    server, file = group.pharos(pharos, ONE_PARTITION, ADMIN).ready(), tmp_path / "auth.yaml"
+    file.write_text(REPORTING)
+    done = run(pharos, "cluster", "config", "push", "--force", file.name, file, f"--url={url(server)}")
+    assert done.returncode == 1 and "auth.yml" in done.stderr, done
+    assert server.data("/api/v1/config/documents")["documents"] == []
+
+
 def test_a_value_that_would_be_misread_is_refused(group, pharos, tmp_path):
     """The release read 1.500 as 1, 0.5 as no limit, and an empty `expires` as no expiry."""
     server = group.pharos(pharos, ONE_PARTITION, ADMIN).ready()

@@ -7,8 +7,11 @@ use crate::client::cluster::{Document, PutOutcome};
 use crate::env::Endpoint;
 use crate::history::{Action, EventDetails, Kind, RegisterCall, RegisterOp};
 
-/// The number of registers, which is small so that clients contend.
-const REGISTERS: usize = 5;
+/// The name of each register, and a text without effect that its value follows in a comment. Nodes accept only documents
+/// that they know, and no other workload uses these.
+const DOCUMENTS: [(&str, &str); 3] =
+    [("drop.yml", "drop: []"), ("limits.yml", "tenants: {}"), ("views.yml", "views: {}")];
+const REGISTERS: usize = DOCUMENTS.len();
 
 /// Runs one client. It swaps the value that it last saw for a globally unique one, and occasionally reads.
 pub async fn swap_until_stopped(client: u64, rate: f64, mut rng: fastrand::Rng, shared: Shared) {
@@ -62,7 +65,7 @@ impl RegisterClient<'_> {
         let call = |swapped| RegisterCall::Cas { from: value_of(&known), to, swapped };
         self.note(Kind::Invoke, call(false), None);
         let name = name(self.register);
-        let content = to.to_string();
+        let content = content(self.register, to);
         let (kind, swapped, error) =
             match self.shared.client.put_document(&self.endpoint.api, &name, known.version, &content).await {
                 PutOutcome::Done => (Kind::Ok, true, None),
@@ -86,12 +89,17 @@ impl RegisterClient<'_> {
 }
 
 fn name(register: usize) -> String {
-    format!("jepsen-register-{register}")
+    DOCUMENTS[register].0.to_owned()
+}
+
+fn content(register: usize, value: u64) -> String {
+    format!("{} # {value}\n", DOCUMENTS[register].1)
 }
 
 /// Returns the value of a register, or `None` if it is empty. Unparsable content maps to a value that no client writes.
 fn value_of(document: &Document) -> Option<u64> {
-    (document.version > 0).then(|| document.content.trim().parse().unwrap_or(u64::MAX))
+    let value = document.content.split_once('#').and_then(|(_, comment)| comment.trim().parse().ok());
+    (document.version > 0).then(|| value.unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
@@ -102,7 +110,7 @@ mod tests {
     fn a_document_is_a_register() {
         let document = |version, content: &str| Document { version, content: content.into() };
         assert_eq!(value_of(&document(0, "")), None);
-        assert_eq!(value_of(&document(2, "4294967297\n")), Some(4_294_967_297));
+        assert_eq!(value_of(&document(2, &content(0, 4_294_967_297))), Some(4_294_967_297));
         assert_eq!(value_of(&document(2, "x")), Some(u64::MAX));
     }
 }

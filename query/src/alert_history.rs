@@ -22,7 +22,7 @@ use crate::value::Value;
 /// The metric that rules write for pending and firing alerts.
 pub const ALERTS: &str = "ALERTS";
 pub const NOTIFICATIONS: &str = "ALERTS_NOTIFICATIONS";
-pub const SILENCES: &str = "ALERTS_SILENCES";
+pub const SILENCES: &str = pharos_model::labels::SILENCES_METRIC;
 /// The memory that is charged for a period or an event besides its labels, which includes its part of a response.
 const ENTRY_BYTES: usize = 256;
 

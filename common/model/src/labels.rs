@@ -25,6 +25,8 @@ pub const UNIT_LABEL: &str = "__unit__";
 pub const BUCKET_LABEL: &str = "le";
 /// The metric in which nodes record what is read.
 pub const USAGE_METRIC: &str = "pharos_usage";
+/// The metric in which the alert history records silences.
+pub const SILENCES_METRIC: &str = "ALERTS_SILENCES";
 /// The maximum length of a name or value in the canonical encoding, in bytes.
 pub const LABEL_BYTES_MAX: usize = (1 << 24) - 1;
 

@@ -35,6 +35,9 @@ from workloads import add_node, add_pod, add_service, core  # noqa: E402
 TESTDATA = ROOT / "node/operator/testdata"
 # A value from a Secret is printed as it is, as a placeholder or as the name of a file.
 FROM_SECRET = re.compile("CERT|KEY|-----BEGIN|11111111-|https://secret.invalid/|/etc/alertmanager/certs/")
+# The settings and the URL parameters whose values Pharos masks.
+MASKED_SETTING = re.compile(r"\.(params\.(?!module\.|target\.)|endpoint_params\.)")
+MASKED_PARAMETER = re.compile(r"(?<=[?&])(?!(?:module|target)=(?:(?!%40|%3F)[^&])*(?:&|$))([^=&]*=)[^&]+")
 UNORDERED = (".group_by", ".equal", "matchers", ".filters", ".intervals")
 STEP = {"sourceLabels": ["job"], "targetLabel": "of_class"}
 ENFORCING = {
@@ -264,7 +267,7 @@ def load(text: str) -> Any:
 
 
 def target_line(target: Object) -> str:
-    return json.dumps([target["scrapePool"], target["scrapeUrl"], target["labels"]], sort_keys=True)
+    return json.dumps([target["scrapePool"], MASKED_PARAMETER.sub(r"\1xxxxx", target["scrapeUrl"]), target["labels"]], sort_keys=True)
 
 
 def target_difference(ours: set[str], theirs: set[str]) -> str:
@@ -313,7 +316,7 @@ def leaves(value: object, path: str) -> Iterator[tuple[str, str]]:
         text = json.dumps(value) if isinstance(value, bool) else str(value)
         with suppress(ValueError):
             text = str(float(text))
-        yield (path.removesuffix("_file"), "<secret>") if FROM_SECRET.match(text) else (path, text)
+        yield (path.removesuffix("_file"), "<secret>") if FROM_SECRET.match(text) or MASKED_SETTING.search(path) else (path, text)
 
 
 def report(title: str, comparisons: Iterable[Comparison]) -> int:

@@ -177,12 +177,12 @@ def output_of_a_node(group, pharos, addresses, variables):
             assert f"source {at} of view global" in error
             yield "view", error
     yield "remote read", get("/api/v1/query?query=x")
-    # The configuration and the targets are shown as Prometheus shows them.
+    # The configuration shows the servers of most discovery mechanisms as they are written.
     routes = (ROOT / "docs/manual/http-api.md").read_text()
     statuses = set(re.findall(r"`(/api/v1/status/[\w/]+)`", routes)) - {"/api/v1/status/config"}
-    for path in [*statuses, "/metrics", "/api/v1/rules", "/api/v1/alertmanagers", "/api/v1/notifications", "/api/v2/alerts", "/api/v2/status"]:
+    for path in [*statuses, "/metrics", "/api/v1/targets", "/api/v1/rules", "/api/v1/alertmanagers", "/api/v1/notifications", "/api/v2/alerts", "/api/v2/status"]:
         yield path, get(path)
-    assert f"/metrics?p={SECRET}" in "".join(it["lastError"] for it in server.data("/api/v1/targets")["activeTargets"])
+    assert "/metrics?p=xxxxx" in "".join(it["lastError"] for it in server.data("/api/v1/targets")["activeTargets"])
     collected = run(pharos, "debug", f"--url={url(server)}", f"--file={folder}/debug.tar.gz")
     assert collected.returncode == 0, collected.stderr
     yield from ((f"{name} of pharos debug", content.decode()) for name, content in files_of(folder / "debug.tar.gz").items())

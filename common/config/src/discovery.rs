@@ -43,9 +43,9 @@ pub use registries::{
 pub const ADDRESS_LABEL: &str = "__address__";
 
 /// Defines the discovery keys of a job, which are inlined in its section. Each key holds a list. As in Prometheus, they
-/// are printed last and in key order.
+/// are printed last and in key order. An arrow names the field with the mechanism's HTTP client.
 macro_rules! mechanisms {
-    ($( $key:ident: $config:ty, )*) => {
+    ($( $key:ident: $config:ty $(=> $client:ident)?, )*) => {
         #[derive(Clone, Debug, Default, PartialEq)]
         pub struct DiscoveryConfigs {
             $( pub $key: Vec<$config>, )*
@@ -57,6 +57,10 @@ macro_rules! mechanisms {
 
             pub fn set_directory(&mut self, dir: &Path) {
                 $( self.$key.iter_mut().for_each(|config| config.set_directory(dir)); )*
+            }
+
+            pub(crate) fn for_each_client(&mut self, visit: fn(&mut HttpClientConfig)) {
+                $( $( self.$key.iter_mut().for_each(|config| visit(&mut config.$client)); )? )*
             }
         }
 
@@ -84,44 +88,44 @@ macro_rules! mechanisms {
 }
 
 mechanisms! {
-    aws_sd_configs: AwsSdConfig,
-    azure_sd_configs: AzureSdConfig,
-    consul_sd_configs: ConsulSdConfig,
-    digitalocean_sd_configs: DigitalOceanSdConfig,
+    aws_sd_configs: AwsSdConfig => http,
+    azure_sd_configs: AzureSdConfig => http,
+    consul_sd_configs: ConsulSdConfig => http,
+    digitalocean_sd_configs: DigitalOceanSdConfig => http,
     dns_sd_configs: DnsSdConfig,
-    docker_sd_configs: DockerSdConfig,
-    dockerswarm_sd_configs: DockerSwarmSdConfig,
-    ec2_sd_configs: Ec2SdConfig,
-    ecs_sd_configs: EcsSdConfig,
-    elasticache_sd_configs: ElasticacheSdConfig,
-    eureka_sd_configs: EurekaSdConfig,
+    docker_sd_configs: DockerSdConfig => http,
+    dockerswarm_sd_configs: DockerSwarmSdConfig => http,
+    ec2_sd_configs: Ec2SdConfig => http,
+    ecs_sd_configs: EcsSdConfig => http,
+    elasticache_sd_configs: ElasticacheSdConfig => http,
+    eureka_sd_configs: EurekaSdConfig => http,
     file_sd_configs: FileSdConfig,
     gce_sd_configs: GceSdConfig,
-    hetzner_sd_configs: HetznerSdConfig,
-    http_sd_configs: HttpSdConfig,
-    ionos_sd_configs: IonosSdConfig,
-    kubernetes_sd_configs: KubernetesSdConfig,
-    kuma_sd_configs: KumaSdConfig,
-    lightsail_sd_configs: LightsailSdConfig,
-    linode_sd_configs: LinodeSdConfig,
-    marathon_sd_configs: MarathonSdConfig,
-    mq_sd_configs: MqSdConfig,
-    msk_sd_configs: MskSdConfig,
+    hetzner_sd_configs: HetznerSdConfig => http,
+    http_sd_configs: HttpSdConfig => http,
+    ionos_sd_configs: IonosSdConfig => http,
+    kubernetes_sd_configs: KubernetesSdConfig => http,
+    kuma_sd_configs: KumaSdConfig => http,
+    lightsail_sd_configs: LightsailSdConfig => http,
+    linode_sd_configs: LinodeSdConfig => http,
+    marathon_sd_configs: MarathonSdConfig => http,
+    mq_sd_configs: MqSdConfig => http,
+    msk_sd_configs: MskSdConfig => http,
     nerve_sd_configs: NerveSdConfig,
-    nomad_sd_configs: NomadSdConfig,
-    oci_sd_configs: OciSdConfig,
+    nomad_sd_configs: NomadSdConfig => http,
+    oci_sd_configs: OciSdConfig => http,
     openstack_sd_configs: OpenStackSdConfig,
-    outscale_sd_configs: OutscaleSdConfig,
+    outscale_sd_configs: OutscaleSdConfig => http,
     ovhcloud_sd_configs: OvhCloudSdConfig,
-    puppetdb_sd_configs: PuppetDbSdConfig,
-    rds_sd_configs: RdsSdConfig,
-    scaleway_sd_configs: ScalewaySdConfig,
+    puppetdb_sd_configs: PuppetDbSdConfig => http,
+    rds_sd_configs: RdsSdConfig => http,
+    scaleway_sd_configs: ScalewaySdConfig => http,
     serverset_sd_configs: ServersetSdConfig,
-    stackit_sd_configs: StackitSdConfig,
+    stackit_sd_configs: StackitSdConfig => http,
     static_configs: TargetGroup,
     triton_sd_configs: TritonSdConfig,
-    uyuni_sd_configs: UyuniSdConfig,
-    vultr_sd_configs: VultrSdConfig,
+    uyuni_sd_configs: UyuniSdConfig => http,
+    vultr_sd_configs: VultrSdConfig => http,
 }
 
 zero_is_default! { DiscoveryConfigs }

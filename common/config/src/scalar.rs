@@ -139,6 +139,11 @@ impl RedactedUrl {
     pub fn as_configured(&self) -> &str {
         &self.shown
     }
+
+    /// Makes the serialized URL as discreet as the printed one.
+    pub(crate) fn mask_parameters(&mut self) {
+        self.shown = self.to_string();
+    }
 }
 
 impl From<Url> for RedactedUrl {

@@ -271,13 +271,17 @@ fn items_without_a_value_are_refused() {
 fn credentials_in_headers_and_parameters_are_not_shown() {
     let loaded = load_text(
         "remote_write: [{url: 'http://a/?db=x&token=hidden4', headers: {X-Api-Key: hidden1, X-Scope-OrgID: team}}]\n\
-         remote_read: [{url: 'http://a/', headers: {X-Auth: hidden2}}]\n\
-         scrape_configs: [{job_name: j, params: {access_token: [hidden3], module: [http_2xx]}, \
-         static_configs: [{targets: ['user:hidden5@host:80']}]}]\n",
+         remote_read: [{url: 'http://a/?p=hidden', headers: {X-License: hidden2}}]\n\
+         scrape_configs: [{job_name: j, params: {access_token: [hidden3], p: [hidden], module: [http_2xx]}, \
+         http_headers: {X-License: {values: [hidden]}}, \
+         oauth2: {client_id: a, client_secret: b, token_url: 'http://a/?p=hidden', endpoint_params: {p: hidden}}, \
+         relabel_configs: [{target_label: __param_p, replacement: hidden}], \
+         http_sd_configs: [{url: 'http://a/?p=hidden', http_headers: {X-License: {values: [hidden]}}}], \
+         static_configs: [{targets: ['user:hidden5@host:80'], labels: {__param_p: hidden}}]}]\n",
     )
     .unwrap();
     let shown = &loaded.yaml;
-    assert!(shown.contains("?db=x&token=<secret>") && shown.contains("user:xxxxx@host:80"), "{shown}");
+    assert!(shown.contains("?db=x&token=xxxxx") && shown.contains("user:xxxxx@host:80"), "{shown}");
     assert!(!shown.contains("hidden") && shown.contains("team") && shown.contains("http_2xx"), "{shown}");
     assert_eq!(loaded.scrape_configs[0].params["access_token"], ["hidden3"]);
 }

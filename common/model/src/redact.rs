@@ -63,11 +63,15 @@ fn user_info_end(scheme: &str, address: &str) -> Option<usize> {
     if is_port { None } else { before_query.or(address.rfind('@')) }
 }
 
-fn parameter(pair: &str) -> String {
+/// Returns whether the value of a URL parameter is known to be no credential.
+pub fn is_shown_parameter(name: &str, value: &str) -> bool {
     // The target of an exporter can be a URL with credentials of its own.
-    let is_plain = |value: &str| !["@", "%40", "?", "%3F", "%3f", ";"].iter().any(|mark| value.contains(mark));
+    SHOWN_PARAMETERS.contains(&name) && !["@", "%40", "?", "%3F", "%3f", ";"].iter().any(|mark| value.contains(mark))
+}
+
+fn parameter(pair: &str) -> String {
     match pair.split_once('=') {
-        Some((name, value)) if SHOWN_PARAMETERS.contains(&name) && is_plain(value) => pair.to_owned(),
+        Some((name, value)) if is_shown_parameter(name, value) => pair.to_owned(),
         Some((name, value)) if !value.trim_matches('=').is_empty() => format!("{name}={MASK}"),
         None if pair.is_empty() => String::new(),
         // A token can stand alone, with or without the padding of Base64.

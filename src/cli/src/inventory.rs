@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pharos_model::redact;
 use pharos_promql::{ParserOptions, parse_expr};
 use serde_json::Value;
 
@@ -12,7 +13,7 @@ pub(crate) type Inventory<'a> = BTreeMap<String, &'a Value>;
 
 /// `data` is that of `/api/v1/targets`.
 pub(crate) fn targets(data: &Value) -> Inventory<'_> {
-    let describe = |target: &Value| format!("target {} {}", text(&target["scrapeUrl"]), labels(&target["labels"]));
+    let describe = |target: &Value| format!("target {} {}", url(target), labels(&target["labels"]));
     items(&data["activeTargets"]).iter().map(|target| (describe(target), target)).collect()
 }
 
@@ -42,12 +43,17 @@ pub(crate) fn repeated_scrapes(ours: &Value, theirs: &Value) -> Vec<String> {
     ours.iter().map(|(url, pools)| format!("Pharos scrapes {url} twice or more, in {}", pools.join(" and "))).collect()
 }
 
-fn pools_by_url(data: &Value) -> BTreeMap<&str, Vec<&str>> {
+fn pools_by_url(data: &Value) -> BTreeMap<String, Vec<&str>> {
     let mut pools = BTreeMap::<_, Vec<_>>::new();
     for target in items(&data["activeTargets"]) {
-        pools.entry(text(&target["scrapeUrl"])).or_default().push(text(&target["scrapePool"]));
+        pools.entry(url(target)).or_default().push(text(&target["scrapePool"]));
     }
     pools
+}
+
+/// Returns the URL of a target as Pharos shows it. Prometheus masks no parameters.
+fn url(target: &Value) -> String {
+    redact::url(text(&target["scrapeUrl"]))
 }
 
 pub(crate) fn labels(object: &Value) -> String {

@@ -1,7 +1,7 @@
 //! Masks what may be a credential in a response of the API.
 //!
-//! A node masks the settings that are declared as secrets. Like Prometheus, it shows URLs, parameters and headers to
-//! its operator. The archive goes to other people, so those are masked here.
+//! A node shows some URLs, parameters and headers to its operator, and one of an older release shows most of them. The
+//! archive goes to other people, so all are masked here.
 
 use pharos_model::redact;
 use serde_json::Value;

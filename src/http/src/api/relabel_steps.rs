@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
-use super::query::label_map;
 use super::success;
+use super::targets::masked_labels;
 
 pub(crate) async fn relabel_steps(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     let pool = required(&params, "scrapePool")?;
@@ -52,12 +52,15 @@ fn steps(rules: &[RelabelConfig], validation: NameValidation, labels: &BTreeMap<
     let step = |rule| {
         keep = keep && relabel::process(&mut labels, std::slice::from_ref(rule), validation);
         let output = if keep { labels.build() } else { LabelSet::default() };
-        json!({"rule": shown(rule), "output": label_map(&output), "keep": keep})
+        json!({"rule": shown(rule), "output": masked_labels(&output), "keep": keep})
     };
     rules.iter().map(step).collect()
 }
 
 fn shown(rule: &RelabelConfig) -> Value {
+    let mut rule = rule.clone();
+    pharos_config::credentials::mask_rule(&mut rule);
+
     let mut shown = json!(rule);
     // Serialization omits a default pattern, so set it explicitly.
     shown["regex"] = rule.regex.as_str().into();

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use pharos_config::credentials::shown_label;
 use pharos_ingest::scrape::target_report::{Family, PoolSnapshots, TargetFilter, TargetMetadata, TargetSnapshot};
 use pharos_model::time::rfc3339_millis;
-use pharos_model::{Metadata, TenantId, duration};
+use pharos_model::{LabelSet, Metadata, TenantId, duration, redact};
 use pharos_node::App;
 use serde_json::{Map, Value, json};
 
@@ -47,7 +48,7 @@ fn targets_data(pools: &PoolSnapshots, choice: &TargetFilter) -> Value {
     let dropped: Vec<Value> = pools
         .iter()
         .flat_map(|(name, pool)| pool.dropped.iter().map(move |target| (name, target)))
-        .map(|(name, target)| json!({"discoveredLabels": label_map(&target.discovered), "scrapePool": name}))
+        .map(|(name, target)| json!({"discoveredLabels": masked_labels(&target.discovered), "scrapePool": name}))
         .collect();
     let dropped_counts: Map<String, Value> =
         pools.iter().filter(|_| choice.dropped).map(|(name, pool)| (name.clone(), pool.dropped_count.into())).collect();
@@ -61,19 +62,24 @@ fn targets_data(pools: &PoolSnapshots, choice: &TargetFilter) -> Value {
 fn shown(pool: &str, target: &TargetSnapshot) -> Value {
     let last = &target.last;
     json!({
-        "discoveredLabels": label_map(&target.discovered),
+        "discoveredLabels": masked_labels(&target.discovered),
         "labels": label_map(&target.labels),
         "scrapePool": pool,
         "scrapeNode": target.node.map(|node| node.to_string()),
-        "scrapeUrl": target.url,
-        "globalUrl": target.global_url,
-        "lastError": last.error,
+        "scrapeUrl": redact::url(&target.url),
+        "globalUrl": redact::url(&target.global_url),
+        "lastError": redact::urls_in(&last.error),
         "lastScrape": last.at.map_or_else(|| NEVER.to_owned(), rfc3339_millis),
         "lastScrapeDuration": last.took.as_secs_f64(),
         "health": last.health.to_string(),
         "scrapeInterval": duration::format_ms(target.interval_ms as i64),
         "scrapeTimeout": duration::format_ms(target.timeout_ms as i64),
     })
+}
+
+/// Returns the labels that a target has before or during relabeling, without their credentials.
+pub(super) fn masked_labels(labels: &LabelSet) -> Map<String, Value> {
+    labels.iter().map(|label| (label.name.to_owned(), shown_label(label.name, label.value).into())).collect()
 }
 
 pub(crate) async fn scrape_pools(State(app): State<Arc<App>>, TargetTenant(tenant): TargetTenant) -> Response {
@@ -169,7 +175,7 @@ mod tests {
     use pharos_ingest::scrape::Health;
     use pharos_ingest::scrape::status::LastScrape;
     use pharos_ingest::scrape::target_report::{DroppedSnapshot, PoolSnapshot};
-    use pharos_model::{LabelSet, MetricType, NodeId};
+    use pharos_model::{MetricType, NodeId};
 
     use super::*;
 
@@ -221,6 +227,26 @@ mod tests {
         assert_eq!(data["activeTargets"][0], down);
         let dropped = json!([{"discoveredLabels": {"__address__": "localhost:9100", "job": "j"}, "scrapePool": "j"}]);
         assert_eq!((&data["droppedTargets"], &data["droppedTargetCounts"]), (&dropped, &json!({"j": 2})));
+    }
+
+    #[test]
+    fn the_credentials_of_a_target_are_masked() {
+        let url = "http://h/probe?module=icmp&token=hunter2";
+        let mut target = pools()["j"].active[0].clone();
+        target.discovered = LabelSet::from_pairs([
+            ("__address__", "u:hunter2@h"),
+            ("__meta_url", url),
+            ("__param_module", "icmp"),
+            ("__param_token", "hunter2"),
+        ]);
+        target.url = url.into();
+        target.global_url = url.into();
+        target.last.error = format!("Get \"{url}\": refused");
+
+        let masked = shown("j", &target);
+        assert!(!masked.to_string().contains("hunter2"), "{masked}");
+        assert_eq!(masked["scrapeUrl"], "http://h/probe?module=icmp&token=xxxxx");
+        assert_eq!(masked["discoveredLabels"]["__param_module"], "icmp");
     }
 
     #[test]

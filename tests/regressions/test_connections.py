@@ -7,7 +7,7 @@ import socket
 import ssl
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 import pytest
 from concurrent_writes import write_through_a_kill
@@ -162,6 +162,21 @@ def test_stalled_uploads_do_not_keep_a_sender_out(group, pharos, kept):
 
     assert send(sender(kept, server), 0, now()) == 204
     eventually("they are closed", lambda: metric(server, EVICTED.format("stalled")) >= 80, 30)
+
+
+def test_unfinished_requests_with_long_urls_are_cut_off_and_keep_no_sender_out(group, pharos, kept):
+    """The release kept each of them in memory, until a node of 512 MB had none left."""
+    server = group.pharos(pharos, ONE_PARTITION, "--memory.limit=512MB").ready()
+    with ExitStack() as unfinished:
+        for _ in range(40):
+            connection = unfinished.enter_context(socket.create_connection(("127.0.0.1", server.port), timeout=30))
+            with suppress(ConnectionError):
+                connection.sendall(b"GET /api/v1/query?query=" + b"a" * 900_000)
+
+        # The budget of 16 MiB has room for 19 of them.
+        eventually("the others are cut off", lambda: metric(server, "pharos_http_long_heads_refused_total") >= 21, 30)
+        assert send(sender(kept, server), 0, now()) == 204
+    eventually("a long URL is served", lambda: server.ask("GET", "/api/v1/query?query=1" + "+" * 500_000)[0] == 200, 30)
 
 
 def test_unfinished_tls_handshakes_do_not_keep_a_probe_out(group, pharos, kept):

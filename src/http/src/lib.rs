@@ -14,6 +14,7 @@ mod federate;
 mod flight_login;
 mod foreign_host;
 mod guarded_body;
+mod head_memory;
 mod json;
 mod lifecycle;
 mod listen;

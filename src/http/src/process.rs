@@ -9,7 +9,7 @@ use pharos_fs::Disk;
 use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
 use pharos_node::flags::ServerFlags;
-use pharos_node::{ConfigFiles, ProcessContext, Signals, StartError, connection_limit};
+use pharos_node::{ConfigFiles, MemoryShares, ProcessContext, Signals, StartError, connection_limit};
 use pharos_replica::host::RealHost;
 use prometheus::Registry;
 use tokio::sync::watch;
@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::connections::Connections;
+use crate::head_memory::HeadBudget;
 use crate::manual::Manual;
 use crate::startup_service::StartupService;
 use crate::unread::SendTimeout;
@@ -77,6 +78,7 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
     let connections = Connections::register(connections_max, &registry)?;
     let limits = server::ConnectionLimits {
         connections: connections.clone(),
+        heads: HeadBudget::register(MemoryShares::of(&flags).limit, &registry)?,
         read_timeout: flags.web_read_timeout,
         send_timeout: SendTimeout::register(flags.web_read_timeout, &registry)?,
     };

@@ -1,19 +1,19 @@
 //! The HTTP server. It accepts connections, with TLS if `--web.config.file` configures it, serves HTTP/1 and HTTP/2, and
 //! shuts down gracefully. At the limit on connections, a new one takes the place of one that waits for its client.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
+use axum::response::{IntoResponse as _, Response};
 use futures::future::BoxFuture;
 use http_body::Body as _;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use pharos_rpc::self_wake::repolling;
 use rustix::io::Errno;
@@ -21,12 +21,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tower::Service;
+use tower::Service as _;
 use tracing::{debug, warn};
 
 use super::authorization::credentials::VerifiedNames;
 use super::connections::{ClientAddress, Connection, Connections, RECHECK_INTERVAL, Upload};
+use super::error::ApiError;
 use super::guarded_body::until_sent;
+use super::head_memory::{ChargedReads, HeadAccount, HeadBudget};
 use super::long_query::{self, HEAD_BYTES_MAX};
 use super::request_line::Escaping;
 use super::timed_writes::TimedWrites;
@@ -50,6 +52,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct ConnectionLimits {
     /// The connections of all listeners.
     pub connections: Arc<Connections>,
+    pub heads: Arc<HeadBudget>,
     /// Maximum time to read the headers of a request, and maximum time without a new request.
     pub read_timeout: Duration,
     /// Maximum time for which a client may stall while reading a response.
@@ -110,7 +113,7 @@ impl Acceptor {
 
     fn spawn(&self, stream: TcpStream, address: SocketAddr) {
         let slot = self.limits.connections.open();
-        let peer = Peer { address, names: None, connection: slot.connection() };
+        let peer = Peer { address, names: None, connection: slot.connection(), heads: self.limits.heads.account() };
         let closing = self.stop.child_token();
         let serving = Box::pin(connection(stream, peer, self.guarded.clone(), self.limits.clone(), closing.clone()));
         tokio::spawn(async move {
@@ -159,6 +162,7 @@ struct Peer {
     address: SocketAddr,
     names: Option<VerifiedNames>,
     connection: Connection,
+    heads: Arc<HeadAccount>,
 }
 
 /// Serves one connection until the client disconnects, the connection is idle for too long, or `stop` is cancelled. In
@@ -172,8 +176,9 @@ async fn serve_one(
     stop: CancellationToken,
 ) -> Result<(), axum::BoxError> {
     let last_request = Arc::new(Mutex::new(Instant::now()));
-    let service = TowerToHyperService::new(IdleTracker { guarded, peer, last_request: last_request.clone() });
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(Escaping::new(stream)), service));
+    let stream = ChargedReads::new(Escaping::new(stream), peer.heads.clone());
+    let service = IdleTracker { guarded, peer, last_request: last_request.clone() };
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
         ended = repolling(connection.as_mut()) => return ended,
         () = idle(&last_request, read_timeout) => {}
@@ -210,48 +215,60 @@ async fn idle(last_request: &Mutex<Instant>, limit: Duration) {
 }
 
 /// Records when the requests of a connection start and end, and attaches what is known of the client to each request.
-#[derive(Clone)]
+/// hyper calls it as soon as it has parsed a head, and before it reads on, which [`ChargedReads`] relies on.
 struct IdleTracker {
     guarded: ProtectedService,
     peer: Peer,
     last_request: Arc<Mutex<Instant>>,
 }
 
-impl Service<http::Request<Incoming>> for IdleTracker {
-    type Response = <ProtectedService as Service<http::Request<Incoming>>>::Response;
-    type Error = <ProtectedService as Service<http::Request<Incoming>>>::Error;
-    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
+impl hyper::service::Service<http::Request<Incoming>> for IdleTracker {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response, Infallible>>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Service::<http::Request<Incoming>>::poll_ready(&mut self.guarded, context)
-    }
-
-    fn call(&mut self, mut request: http::Request<Incoming>) -> Self::Future {
+    fn call(&self, mut request: http::Request<Incoming>) -> Self::Future {
         *self.last_request.lock() = Instant::now();
+        let parsed_as = request.version();
+        let is_http1 = parsed_as < http::Version::HTTP_2;
+        let head = match self.peer.heads.admit(&request) {
+            Ok(head) => head,
+            Err(refused) => {
+                let response = ApiError::temporary(refused.to_string()).into_response();
+                return Box::pin(std::future::ready(Ok(if is_http1 { with_close(response) } else { response })));
+            }
+        };
+
         request.extensions_mut().insert(ClientAddress(self.peer.address));
         if let Some(names) = self.peer.names.clone() {
             request.extensions_mut().insert(names);
         }
 
-        let parsed_as = request.version();
         long_query::rejoin(&mut request);
         let is_misread = request.version() != parsed_as;
         let connection = self.peer.connection.clone();
         let ongoing = connection.begin_request();
-        let response = self.guarded.call(request.map(|body| Upload::new(body, connection.clone())));
+        let request = request.map(|body| Upload::new(body, connection.clone()));
+        let mut guarded = self.guarded.clone();
         Box::pin(async move {
-            let mut response = watched(response.await?);
+            let mut response = watched(guarded.call(request).await?);
             // hyper took a long HTTP/1.0 request for HTTP/1.1, and would send chunks and keep the connection open.
             if is_misread {
                 *response.version_mut() = http::Version::HTTP_10;
             }
             // A client that is told of the close does not send its next request into a closed connection.
-            if is_misread || (parsed_as < http::Version::HTTP_2 && connection.is_surplus()) {
-                response.headers_mut().insert(http::header::CONNECTION, http::HeaderValue::from_static("close"));
+            if is_misread || (is_http1 && (head.is_long() || connection.is_surplus())) {
+                response = with_close(response);
             }
-            Ok(if response.body().is_end_stream() { response } else { until_sent(response, ongoing) })
+            Ok(if response.body().is_end_stream() { response } else { until_sent(response, (ongoing, head)) })
         })
     }
+}
+
+/// Makes an HTTP/1 response the last of its connection.
+fn with_close(mut response: Response) -> Response {
+    response.headers_mut().insert(http::header::CONNECTION, http::HeaderValue::from_static("close"));
+    response
 }
 
 #[cfg(test)]
@@ -260,7 +277,6 @@ mod tests {
 
     use axum::Router;
     use axum::body::Body;
-    use axum::response::Response;
     use axum::routing::get;
     use http_body_util::{BodyExt as _, Empty};
     use hyper::client::conn::http2;
@@ -299,10 +315,11 @@ mod tests {
         let watch = SendTimeout::register(LIMIT, registry).unwrap().with(([127, 0, 0, 1], 1).into());
         let builder = builder(LIMIT, watch);
         let slot = Connections::register(1, &Registry::new()).unwrap().open();
+        let heads = HeadBudget::register(0, &Registry::new()).unwrap().account();
         tokio::spawn(async move {
             serve_one(
                 near,
-                Peer { address: ([127, 0, 0, 1], 1).into(), names: None, connection: slot.connection() },
+                Peer { address: ([127, 0, 0, 1], 1).into(), names: None, connection: slot.connection(), heads },
                 ProtectedService { gate, access: None, meta: Default::default() },
                 builder,
                 LIMIT,

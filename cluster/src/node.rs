@@ -110,6 +110,8 @@ pub struct ClusterOptions {
     pub spoken: Versions,
     /// Called while an outdated directory waits for its cluster to be upgraded.
     pub find_members: FindMembers,
+    /// The time after which such a node opens anyway. It suits an Alertmanager, which must notify without a quorum.
+    pub migration_wait_max: Option<Duration>,
     /// Whether the node reports that it is starting until the application calls [`RaftNode::set_starting`].
     pub is_starting: bool,
 }
@@ -143,7 +145,11 @@ impl ClusterOptions {
             addresses: NodeAddresses::default(),
             topology: TopologyView::default(),
             spoken: Versions::default(),
-            find_members: Arc::new(|| Box::pin(async { Err("this node lacks the flags of its cluster".to_owned()) })),
+            find_members: Arc::new(|| {
+                let reason = "this node lacks the flags of its cluster".to_owned();
+                Box::pin(async { Err(NodeError::Outdated { reason }) })
+            }),
+            migration_wait_max: None,
             is_starting: false,
         }
     }
@@ -215,6 +221,10 @@ pub enum NodeError {
          stop all nodes and start them with this one, or upgrade one release at a time"
     )]
     Outdated { reason: String },
+    #[error(
+        "the cluster has gone on without this node: to join it as a new node, start with another, empty --storage.path"
+    )]
+    Removed,
     #[error(transparent)]
     Group(#[from] GroupError),
     #[error("a startup task failed: {reason}")]

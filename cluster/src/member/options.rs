@@ -31,8 +31,8 @@ pub struct MemberOptions {
     pub zone: String,
     /// Whether the node joins as a query node. Its directory must then be empty.
     pub is_query_node: bool,
-    /// Options of the Raft node. Of `node.cluster`, only `remove`, `times`, `spoken` and `is_starting` are read; the
-    /// member fills in the rest.
+    /// Options of the Raft node. Of `node.cluster`, only `remove`, `times`, `spoken`, `migration_wait_max` and
+    /// `is_starting` are read; the member fills in the rest.
     pub node: NodeOptions,
     /// The clock of `node`, which is compared with the clocks of other nodes.
     pub clock: Arc<AgreedClock>,

@@ -472,8 +472,11 @@ impl MemberStarter<'_> {
             let mut random = random.lock().fork();
             Box::pin(async move {
                 let errors = prober.probe(prober.book.take_unrecorded(), &mut random).await;
+                if prober.book.known().removed.contains(&prober.own) {
+                    return Err(NodeError::Removed);
+                }
                 let refusal = errors.iter().find(|error| matches!(error, ProbeError::Refused { .. }));
-                refusal.map_or(Ok(()), |refusal| Err(refusal.to_string()))
+                refusal.map_or(Ok(()), |refusal| Err(NodeError::Outdated { reason: refusal.to_string() }))
             })
         })
     }
@@ -500,6 +503,7 @@ impl MemberStarter<'_> {
                 StartOutcome::GoOn { cluster } => self.member_finder(cluster),
                 StartOutcome::Bootstrap | StartOutcome::Joined(_) => Arc::clone(&given.cluster.find_members),
             },
+            migration_wait_max: given.cluster.migration_wait_max,
             is_starting: given.cluster.is_starting,
         };
         options

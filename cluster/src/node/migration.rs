@@ -19,13 +19,21 @@ use crate::meta::{MetaClient, MetaError};
 /// The pause between two attempts to raise the version.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Looks for the other members. Fails with the reason if one of them refuses this node, as an older release does.
-pub type FindMembers = Arc<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+/// Looks for the other members. Fails if they have removed this node, or if one refuses it, as an older release does.
+pub type FindMembers = Arc<dyn Fn() -> BoxFuture<'static, Result<(), NodeError>> + Send + Sync>;
 
-/// Returns once a version that this node speaks is in effect. It waits for a quorum of the metadata without a timeout.
+/// Returns once a version that this node speaks is in effect, or after [`ClusterOptions::migration_wait_max`].
 pub(super) async fn migrate(meta: &MetaClient, options: &ClusterOptions) -> Result<(), NodeError> {
+    match options.migration_wait_max {
+        None => wait_for_protocol(meta, options).await,
+        Some(Duration::ZERO) => Ok(()),
+        Some(wait_max) => tokio::time::timeout(wait_max, wait_for_protocol(meta, options)).await.unwrap_or(Ok(())),
+    }
+}
+
+async fn wait_for_protocol(meta: &MetaClient, options: &ClusterOptions) -> Result<(), NodeError> {
     while meta.topology().latest().protocol() < options.spoken.oldest {
-        (options.find_members)().await.map_err(|reason| NodeError::Outdated { reason })?;
+        (options.find_members)().await?;
 
         if let Err(error) = raise_protocol(meta, options).await {
             info!(

@@ -357,7 +357,7 @@ impl NodeOpener<'_> {
             loop {
                 applied.mark_unchanged();
                 let has_protocol = machine.topology().latest().protocol() >= self.options.cluster.spoken.oldest;
-                if let Some(cluster) = machine.cluster().filter(|_| has_protocol || self.is_outdated()) {
+                if let Some(cluster) = machine.cluster().filter(|_| has_protocol || self.dir.is_initialized()) {
                     return Ok(cluster);
                 }
                 if applied.changed().await.is_err() {

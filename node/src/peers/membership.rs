@@ -114,6 +114,7 @@ impl ClusterOpener<'_> {
     fn node_options(&self) -> Result<NodeOptions, OpenError> {
         let wal = self.host.wal_options();
         let entry_bytes_max = wal.record_bytes_max.saturating_sub(RECORD_OVERHEAD_BYTES) as usize;
+        let peer_wait = self.config.alone_after.filter(|_| self.config.cluster.is_some()).unwrap_or_default();
 
         Ok(NodeOptions {
             partitions: self.config.partitions,
@@ -130,7 +131,12 @@ impl ClusterOpener<'_> {
             },
             leader_wait_max: LEADER_WAIT_MAX,
             drain_max: DRAIN_MAX,
-            cluster: ClusterOptions { remove: self.stores.remover(), is_starting: true, ..ClusterOptions::alone() },
+            cluster: ClusterOptions {
+                remove: self.stores.remover(),
+                is_starting: true,
+                migration_wait_max: self.config.is_only_alertmanager.then_some(peer_wait),
+                ..ClusterOptions::alone()
+            },
             clock: Arc::clone(&self.clock) as _,
             metrics: Metrics::register(self.registry)?,
             supervisor: self.supervisor.clone(),

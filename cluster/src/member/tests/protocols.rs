@@ -101,3 +101,39 @@ async fn a_running_node_of_an_earlier_release_prevents_the_upgrade() {
     cluster.speaks(&[1, 2, 3], EARLIER.newest).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_must_work_alone_opens_without_a_quorum_and_is_upgraded_with_the_next() {
+    let mut cluster = earlier_cluster().await;
+    for port in [1, 2, 3] {
+        cluster.kill(port).await;
+    }
+
+    cluster.spoken = Versions::default();
+    cluster.adjust =
+        Some(Box::new(|options| options.node.cluster.migration_wait_max = Some(Duration::from_millis(100))));
+    cluster.start(vec![listed(1, &[1])]).await;
+    assert_eq!(cluster.members[&1].node().protocol(), EARLIER.newest);
+
+    cluster.adjust = None;
+    cluster.start(vec![coming(2, 1)]).await;
+    cluster.speaks(&[1, 2], PROTOCOL).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_was_removed_while_it_missed_the_upgrade_says_so() {
+    let mut cluster = earlier_cluster().await;
+    let removal = MemberChange::Remove { node: cluster.id(1), force: true };
+    for port in [1, 2, 3] {
+        cluster.kill(port).await;
+    }
+
+    cluster.spoken = Versions::default();
+    cluster.start(vec![coming(2, 3), coming(3, 2)]).await;
+    cluster.members[&2].change_members(removal).await.unwrap();
+    cluster.members[&2].node().meta().read_topology().await.unwrap();
+    let started = cluster.try_start(vec![listed(1, &[1])]).await.remove(0);
+    assert!(matches!(started, Err(MemberError::Node(NodeError::Removed))), "{started:?}");
+    cluster.stop().await;
+}

@@ -86,9 +86,9 @@ impl Store {
     }
 }
 
-/// Returns the first command under a heading of the manual's page that begins with `start`.
+/// Returns the first command under a heading of `backup.md` or `recovery.md` that begins with `start`.
 fn documented(heading: &str, start: &str) -> String {
-    let page = include_str!("../../docs/manual/backup.md");
+    let page = concat!(include_str!("../../docs/manual/backup.md"), include_str!("../../docs/manual/recovery.md"));
     let (_, section) = page.split_once(&format!("# {heading}\n")).expect("the page has the heading");
     let commands = section.lines().take_while(|line| !line.starts_with('#')).filter(|line| line.starts_with("    "));
     commands.map(str::trim).find(|line| line.starts_with(start)).expect("the section has the command").to_owned()

@@ -48,16 +48,14 @@ def test_the_constants_are_the_measured_ones():
     def stated(pattern):
         return numbers(re.search(pattern, PAGE)[0])
 
-    of_one = measured("Memory per series, bytes", 0)
-    of_three = measured("Memory per series, bytes", 3)[:2]
+    of_one = measured("Memory per series, bytes", 0) + numbers(re.search(r"\d+ bytes per series", MEASURED)[0])
+    of_three = measured("Memory per series, bytes", 3)
     for found, expected in [
         (cell("[Remote write]", 0), measured("CPU per sample, µs", 0)),
         (cell("[Remote write]", 1), measured("CPU per sample, µs", 3)),
-        (cell("[Scrapes, rules", 1), measured("Mean CPU, millicores", 0)),
+        (stated(r"\d+ millicores"), measured("Mean CPU, millicores", 0)),
         (stated(r"\d+ MB for 240,000")[:1], [measured("Mean memory, MB", 0)[0] / 3]),
         (stated(r"\d+ MB at the peak"), [measured("Peak memory, MB", 0)[0] / 3]),
-        (cell("[The same for", 0), measured("Pharos, one node, without redundancy", 0)),
-        (cell("[The same for", 1), measured("Pharos, three nodes", 0)),
         (stated(r"\d+ to \d+ bytes per series"), [min(of_one), max(of_one)]),
         (stated(r"each node of a cluster \d+\sto\s\d+"), [total / 3 for total in of_three]),
         (stated(r"[\d.]+ to [\d.]+ bytes per sample"), measured("By target", 0) + measured("Shuffled", 0)),

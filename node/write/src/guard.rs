@@ -187,13 +187,11 @@ impl MemoryGuard {
         let mut plan = Plan::of(&placement, &peers.chain([(own_id, &own)]).collect::<Vec<_>>());
 
         let load = plan.highest_load(stores.iter().map(|(id, _)| usize::from(id.0)));
-        if can_release {
-            let (fullest, ending) = plan.fullest_node();
-            if self.holds_live_series.swap(false, Ordering::Relaxed) {
-                state.hold.note_blocked_series();
-            }
-            state.hold.decide(fullest, ending, now);
+        let (fullest, ending) = plan.fullest_node();
+        if self.holds_live_series.swap(false, Ordering::Relaxed) {
+            state.hold.note_blocked_series();
         }
+        state.hold.decide(fullest, ending, now);
         state.track_offenders(&stores, load, now);
         own.offenders = state.offenders.current();
         if plan.ratio() >= METRICS_UNTIL {

@@ -157,7 +157,7 @@ fn a_busy_pair_needs_few_records_and_outlasts_an_outage_of_the_log() {
 #[test]
 fn a_pair_of_protocol_7_keeps_its_server_and_fails_over_in_format_2() {
     let old = Arc::new(MemoryLog::default());
-    assert_eq!(super::OldNode::new(&old, START).send("c", "a", START + 300 * SECOND), Kept);
+    assert_eq!(OldNode::new(&old, START).send("c", "a", START + 300 * SECOND), Kept);
     let elections = Elections::decode(&old.elections.encode()).unwrap();
     let node = Node::new(&Arc::new(MemoryLog { elections, ..MemoryLog::default() }), START);
     assert_eq!(node.after(10 * SECOND).send("c", "b", START + 10 * SECOND), Dropped);

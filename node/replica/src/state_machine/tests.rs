@@ -267,7 +267,7 @@ fn the_end_of_an_era_refuses_later_samples_unless_their_router_knows_the_next_er
     // This is the kind that was written before protocol version 8.
     let end = |era, at_ms| {
         let current = fence::end_era(EraEnd { era, at_ms });
-        Bytes::from([&[pharos_model::RecordKind::EndEra as u8][..], &current[1..]].concat())
+        Bytes::from([&[RecordKind::EndEra as u8][..], &current[1..]].concat())
     };
     let responses = machine.apply(&[sample(100), end(0, 100), end(0, 200), end(0, 150)]);
     assert_eq!(

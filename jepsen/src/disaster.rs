@@ -1,7 +1,7 @@
 //! Disasters: faults from which a cluster recovers only with the help of an operator.
 //!
 //! A run has a single disaster instead of a schedule of faults. Its script destroys disks while W-set clients write and
-//! read, and then follows `docs/manual/backup.md`. [`crate::check::loss`] judges the samples, and
+//! read, and then follows `docs/manual/recovery.md`. [`crate::check::loss`] judges the samples, and
 //! [`crate::check::expectations`] judges everything else that the script observed.
 
 mod alerting;

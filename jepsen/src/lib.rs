@@ -9,7 +9,7 @@
 //!
 //! A run is generated from one seed, which is printed. Checkers do not depend on how a history was produced, so any
 //! history can be checked again later. Faults that the machine cannot inject are skipped and reported. The promises
-//! (W1, Q2, …) are defined in `docs/promises.md`.
+//! (W1, Q2, …) are defined in `tests/PROMISES.md`.
 
 pub mod facts;
 pub mod history;

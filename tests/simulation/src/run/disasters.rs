@@ -1,4 +1,4 @@
-//! The loss of disks, and the ways back that `docs/manual/backup.md` describes.
+//! The loss of disks, and the ways back that `docs/manual/recovery.md` describes.
 
 use std::path::Path;
 use std::time::Duration;

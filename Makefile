@@ -22,7 +22,7 @@
 #   make quick CRATE=storage   Runs its unit tests without the slow ones.
 #   make test-node        Runs the tests of real nodes in tests/node. ONLY selects among them.
 #   make fix              Formats the code and applies clippy's fixes.
-#   make reference        Regenerates the manual's pages of flags, routes and metrics from the code.
+#   make reference        Regenerates the manual's pages of flags, routes and metrics from the code, and its tables of differences.
 #   make peers            Installs the tools for make test. make peers-all adds those for check-deploy and jepsen, and peers-long the rest.
 #
 # Tests that read the data of other projects are skipped unless these variables name its folders:
@@ -41,6 +41,8 @@
 #                         which needs root. FILE is the binary of COMMIT (b7aed4fe). PHAROS=FILE uses a binary that is already built.
 #   make test-compat      Runs the load tests and the comparisons with peers in tests/compat. ONLY="ha_pair jdbc" selects among them.
 #                         PHAROS=FILE uses a release build that already exists.
+#   make upstream PROMETHEUS=DIR ALERTMANAGER=DIR   Compares the debug binary, or PHAROS=FILE, with these complete source trees, and
+#                         fails for each difference that tests/upstream/differences.toml lacks or lists in vain.
 #   make test-soak        Runs random queries on a release build with little memory for ten minutes, and checks their results and its memory.
 #   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
 #                         PHAROS=FILE uses a binary that is already built.
@@ -93,7 +95,7 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 # All debug builds share their compiled crates. That needs the same features, which depend on the selected packages and on whether
 # dev-dependencies are active. Commands therefore select `--workspace`, or `-p pharos`, whose dev-dependencies enable the same features.
 
-.PHONY: run demo debug release packages image dist check-deploy test test-long test-all test-unit test-features test-rest test-build test-node test-upgrade test-kubernetes test-compat test-soak test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-rules simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
+.PHONY: run demo debug release packages image dist check-deploy test test-long test-all test-unit test-features test-rest test-build test-node test-upgrade test-kubernetes test-compat test-soak test-regressions verify t quick fix reference upstream peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-rules simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
 .PHONY: lint-crates test-features-node test-features-regressions test-rest-unit test-rest-integration test-rest-regressions
 
 DEBUG_NOTICE = This is the debug build, which is several times slower. Deploy the binary that `make release` builds.
@@ -245,7 +247,13 @@ fix:
 	$(CARGO) fmt --all
 
 reference:
+	python3 -B tests/upstream/accepted_differences.py --write
 	PHAROS_WRITE_PAGES=1 $(CARGO) test -p pharos -p pharos-node --lib --test docs --test node -- reference_of_
+
+upstream: $(if $(PHAROS),,debug)
+	$(if $(and $(PROMETHEUS),$(ALERTMANAGER)),,$(error set PROMETHEUS and ALERTMANAGER to their source trees))
+	PYTHONPATH=tests/compat python3 -B tests/upstream/compare_upstream.py $(or $(PHAROS),$(DEBUG_PHAROS)) $(PROMETHEUS) $(ALERTMANAGER)
+	python3 -B tests/upstream/accepted_differences.py
 
 peers:
 	@tests/peers.sh

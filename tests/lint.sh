@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Lints the Python and shell scripts, and checks that no test is left out. `make verify` runs it.
+# Lints the Python and shell scripts, and checks that no test is left out and that the tables of differences are current.
+# `make verify` runs it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/skip.sh
@@ -28,6 +29,8 @@ done
 # No goal runs doc tests, because looking for them compiles every crate again.
 sources -name '*.rs' | xargs awk '/^[ \t]*\/\/[\/!] *```/ && (open = !open) && !/```text$/ { print FILENAME ":" FNR; found = 1 } END { exit found }' ||
 	fail "This example would never run. Move it into a test, or mark it as text."
+
+python3 -B tests/upstream/accepted_differences.py
 
 skip_without "script lints" mypy ruff shellcheck
 sources -name '*.sh' | xargs shellcheck --severity=warning --external-sources .ci/run

@@ -1,9 +1,12 @@
 //! The limits on posted alerts. They apply when a client posts an alert. Alerts from peers and from the disk are
 //! counted but never refused, because they were acknowledged.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
 
-use super::{Alert, AsOf};
+use pharos_model::TimestampMs;
+
+use super::{Alert, End};
 
 /// The estimated memory of a stored alert without its strings, including its place in a group.
 const ALERT_OVERHEAD_BYTES: usize = 512;
@@ -42,29 +45,87 @@ pub(crate) fn bytes_of(alert: &Alert) -> usize {
     ALERT_OVERHEAD_BYTES + alert.labels.as_bytes().len() + alert.annotations.bytes() + alert.generator_url.len()
 }
 
-/// The number of firing posted alerts of some names at one moment. The alerts of a request are all posted at the same
-/// moment, so each name is counted once for the request instead of once for each alert.
+/// The number of firing posted alerts of the names whose limit has been checked. The alerts of a name are read once, and
+/// each later check costs only the ends that have passed since the previous one.
 #[derive(Debug, Default)]
 pub(super) struct FiringCounts {
-    as_of: Option<AsOf>,
-    by_name: HashMap<String, usize>,
+    by_name: HashMap<String, Ends>,
+}
+
+/// The times until which the posted alerts of one name fire.
+#[derive(Debug, Default)]
+struct Ends {
+    /// The number of alerts that end at each time.
+    counts: BTreeMap<TimestampMs, usize>,
+    now: TimestampMs,
+    /// The number of alerts that end after `now`.
+    firing: usize,
 }
 
 impl FiringCounts {
-    /// Returns the count for a name, calling `count` if it is not known for this moment.
-    pub(super) fn get(&mut self, name: &str, as_of: AsOf, count: impl FnOnce() -> usize) -> usize {
-        if self.as_of != Some(as_of) {
-            *self = Self { as_of: Some(as_of), ..Self::default() };
+    /// Returns the count for a name. It reads `posted`, the stored alerts of that name, only if the name is new.
+    pub(super) fn get<'a>(&mut self, name: &str, now: TimestampMs, posted: impl Iterator<Item = &'a Alert>) -> usize {
+        if let Some(ends) = self.by_name.get_mut(name) {
+            return ends.firing_at(now);
         }
-        *self.by_name.entry(name.to_owned()).or_insert_with(count)
+
+        let mut ends = Ends { now, ..Ends::default() };
+        posted.for_each(|alert| ends.add(alert));
+        let firing = ends.firing;
+        if !ends.counts.is_empty() {
+            self.by_name.insert(name.to_owned(), ends);
+        }
+        firing
     }
 
     /// Records that a stored alert named `name` was added, replaced or removed.
     pub(super) fn replace(&mut self, name: &str, old: Option<&Alert>, new: Option<&Alert>) {
-        if let (Some(as_of), Some(count)) = (self.as_of, self.by_name.get_mut(name)) {
-            let fires = |alert: Option<&Alert>| usize::from(alert.is_some_and(|alert| alert.fires(as_of)));
-            *count = *count + fires(new) - fires(old);
+        let Some(ends) = self.by_name.get_mut(name) else { return };
+        if let Some(old) = old {
+            ends.remove(old);
         }
+        if let Some(new) = new {
+            ends.add(new);
+        }
+        if ends.counts.is_empty() {
+            self.by_name.remove(name);
+        }
+    }
+}
+
+impl Ends {
+    /// Returns the number of alerts that fire at `now`, which is earlier than before if the clock was set back.
+    fn firing_at(&mut self, now: TimestampMs) -> usize {
+        let between = (Bound::Excluded(now.min(self.now)), Bound::Included(now.max(self.now)));
+        let passed: usize = self.counts.range(between).map(|(_, count)| count).sum();
+        self.firing = if now > self.now { self.firing - passed } else { self.firing + passed };
+        self.now = now;
+        self.firing
+    }
+
+    fn add(&mut self, alert: &Alert) {
+        let end = fires_until(alert);
+        *self.counts.entry(end).or_default() += 1;
+        self.firing += usize::from(end > self.now);
+    }
+
+    fn remove(&mut self, alert: &Alert) {
+        let end = fires_until(alert);
+        let count = self.counts.get_mut(&end).expect("every stored alert of the name is counted");
+        *count -= 1;
+        if *count == 0 {
+            self.counts.remove(&end);
+        }
+        self.firing -= usize::from(end > self.now);
+    }
+}
+
+/// Returns the first time at which [`Alert::fires`] is false.
+fn fires_until(alert: &Alert) -> TimestampMs {
+    match alert.end {
+        End::Open => TimestampMs::MAX,
+        End::Resolved(_) => TimestampMs::MIN,
+        End::ExpiresAt(at) | End::TimesOutAt(at) => at,
     }
 }
 

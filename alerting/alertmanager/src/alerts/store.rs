@@ -352,9 +352,8 @@ impl Store {
     fn check_limit(&mut self, alert: &Alert, as_of: AsOf) -> Result<(), LimitReached> {
         let name = alert.labels.get_or_empty(ALERT_NAME);
         let limit = self.limits.per_alertname;
-        let posted = || self.alerts.get(name).into_iter().flat_map(HashMap::values).filter_map(Sources::versioned);
-        let firing = || posted().filter(|posted| posted.alert.fires(as_of)).count();
-        if limit > 0 && self.usage.firing.get(name, as_of, firing) >= limit {
+        let posted = self.alerts.get(name).into_iter().flat_map(HashMap::values).filter_map(Sources::versioned);
+        if limit > 0 && self.usage.firing.get(name, as_of.now, posted.map(|posted| &*posted.alert)) >= limit {
             return Err(LimitReached::PerName { name: name.to_owned(), limit });
         }
         if (1..=self.usage.count).contains(&self.limits.count) {

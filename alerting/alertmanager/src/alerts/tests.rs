@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pharos_model::LabelSet;
 
+use super::limits::FiringCounts;
 use super::merge::{AcceptOptions, InvalidAlert, PostedAlert, merge};
 use super::store::{AsOfEvaluation, DigestMatch, Limits, RuleGroupAlerts, Store};
 use super::{Alert, Annotations, AsOf, End, UtcOffsets, digest};
@@ -185,6 +186,26 @@ fn the_limit_of_a_name_follows_changes_within_one_request() {
     );
     assert!(post(PostedAlert { starts_at: Some(1), ends_at: Some(2), ..with_note("a", 1) }));
     assert_eq!(["c", "d"].map(|job| post(with_note(job, 1))), [true, false]);
+}
+
+#[test]
+fn the_limit_of_a_name_reads_each_alert_once_however_many_requests_follow() {
+    let alert = |end| Alert { end, ..posted(None, None).accept(accept_options(0)).unwrap() };
+    let mut alerts: Vec<_> = (1..=20).map(|minute| alert(End::ExpiresAt(minute * MINUTE))).collect();
+    alerts.extend([End::Open, End::Resolved(0), End::TimesOutAt(5 * MINUTE)].map(alert));
+    let mut counts = FiringCounts::default();
+    let mut read = 0;
+
+    // The clock is set back twice, and each request renews or resolves one alert.
+    for (index, minute) in [0, 1, 5, 5, 12, 3, 25, 0, 20].into_iter().enumerate() {
+        let firing = counts.get("Down", minute * MINUTE, alerts.iter().inspect(|_| read += 1));
+        assert_eq!(firing, alerts.iter().filter(|alert| alert.fires(at(minute))).count(), "minute {minute}");
+
+        let new = alert(if minute == 5 { End::Resolved(0) } else { End::ExpiresAt((minute + 7) * MINUTE) });
+        counts.replace("Down", Some(&alerts[index]), Some(&new));
+        alerts[index] = new;
+    }
+    assert_eq!(read, alerts.len());
 }
 
 #[test]

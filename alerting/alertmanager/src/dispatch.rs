@@ -120,6 +120,8 @@ pub struct Dispatcher {
     seen: (Arc<BTreeSet<NodeId>>, bool),
     /// The configured rule groups.
     rule_groups: BTreeMap<Arc<str>, RuleGroupHealth>,
+    /// The configured rule groups, ordered by the evaluation time of their newest alerts.
+    rule_slots: BTreeSet<(TimestampMs, Arc<str>)>,
     /// Alerts about rule groups that are not being evaluated, by group name.
     unevaluated: BTreeMap<Arc<str>, Arc<Alert>>,
     stale_rules: StaleRules,
@@ -157,6 +159,7 @@ impl Dispatcher {
             groups: BTreeMap::new(),
             pipelines: HashMap::new(),
             rule_groups: BTreeMap::new(),
+            rule_slots: BTreeSet::new(),
             unevaluated: BTreeMap::new(),
             stale_rules: StaleRules::default(),
             alert_labels: AlertLabels::default(),

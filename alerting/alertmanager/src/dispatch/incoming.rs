@@ -170,7 +170,10 @@ impl Dispatcher {
     }
 
     fn rule_group_evaluated(&mut self, group: &Arc<str>, as_of: AsOfEvaluation, ctx: &Context) {
-        self.rule_groups.get_mut(group).into_iter().for_each(|it| it.record_evaluation(as_of.slot, ctx.monotonic));
+        let Some(health) = self.rule_groups.get_mut(group) else { return };
+        self.rule_slots.remove(&(health.slot(), group.clone()));
+        health.record_evaluation(as_of.slot, ctx.monotonic);
+        self.rule_slots.insert((health.slot(), group.clone()));
     }
 
     /// Removes those of the alerts in `had` that are no longer in the store from the inhibition sources.

@@ -89,6 +89,7 @@ impl Dispatcher {
             (name.clone(), known.get(name).map_or(fresh, |known| known.with(*interval)))
         };
         self.rule_groups = groups.iter().map(group).collect();
+        self.rule_slots = self.rule_groups.iter().map(|(name, group)| (group.slot(), name.clone())).collect();
     }
 
     /// Lets the alerts of a removed group expire. They are not dropped at once, because their rules may have moved to a
@@ -110,8 +111,8 @@ impl Dispatcher {
     /// Returns the time up to which the evaluations of all rule groups have arrived, or `None` while some groups are
     /// missing.
     pub(super) fn rules_known_until(&self) -> Option<TimestampMs> {
-        let slots = self.rule_groups.values().map(|group| group.slot().unwrap_or(TimestampMs::MIN));
-        self.settling.missing_rule_groups.is_empty().then(|| slots.min().unwrap_or(TimestampMs::MAX))
+        let oldest = self.rule_slots.first().map_or(TimestampMs::MAX, |(slot, _)| *slot);
+        self.settling.missing_rule_groups.is_empty().then_some(oldest)
     }
 
     /// Restarts settling if the node has stalled or has regained a quorum since its last tick, because its state is

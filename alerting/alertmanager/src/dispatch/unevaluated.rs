@@ -60,9 +60,9 @@ impl RuleGroupHealth {
         (self.slot, self.last_contact) = (Some(slot), at);
     }
 
-    /// Returns the evaluation time of the group's newest alerts.
-    pub(super) fn slot(&self) -> Option<TimestampMs> {
-        self.slot
+    /// Returns the evaluation time of the group's newest alerts, or the earliest time if none have arrived.
+    pub(super) fn slot(&self) -> TimestampMs {
+        self.slot.unwrap_or(TimestampMs::MIN)
     }
 
     pub(super) fn timeout(&self) -> Duration {

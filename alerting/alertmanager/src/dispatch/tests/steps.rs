@@ -1,9 +1,10 @@
 //! Tests of the work that one tick does while large groups are due.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::{SingleNode, context};
+use super::{SingleNode, at_slot, context};
 use crate::dispatch::steps::{ALERT_WORK, STEP_WORK};
 use crate::dispatch::{Command, Progress};
 use crate::matcher::{Grammar, parse_matchers};
@@ -104,4 +105,26 @@ fn alerts_that_arrive_after_the_flush_are_compared_in_steps_before_the_attempt()
     let before = node.dispatcher.silencer.comparisons();
     assert_eq!(node.dispatcher.begin(key, &context(10)).1.unwrap().message.firing.len(), 400);
     assert_eq!(node.dispatcher.silencer.comparisons(), before);
+}
+
+#[test]
+fn the_oldest_evaluation_is_known_without_visiting_the_rule_groups() {
+    let configure = |node: &mut SingleNode, names: &[&str]| {
+        let groups = names.iter().map(|name| (Arc::<str>::from(*name), Duration::from_secs(15))).collect();
+        node.dispatcher.set_rule_groups(&groups, &context(0));
+        node.dispatcher.rules_known_until()
+    };
+    let mut node = SingleNode::new();
+    assert_eq!(configure(&mut node, &["a", "b"]), None);
+
+    let known = [("a", 1), ("b", 2), ("a", 3), ("other", 0), ("b", 4)].map(|(name, slot)| {
+        node.dispatcher.evaluated(&Arc::from(name), at_slot(slot), Arc::default(), &context(0));
+        node.dispatcher.rules_known_until()
+    });
+    assert_eq!(known, [None, Some(1), Some(2), Some(2), Some(3)]);
+    assert_eq!(configure(&mut node, &["b", "c"]), Some(i64::MIN));
+    assert_eq!(configure(&mut node, &["b"]), Some(4));
+
+    node.dispatcher.rule_groups.clear();
+    assert_eq!(node.dispatcher.rules_known_until(), Some(4), "a decision reads no rule group");
 }

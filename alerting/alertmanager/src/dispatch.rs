@@ -5,12 +5,14 @@
 //! executed by [`crate::alertmanager`] in a real process, and by the simulation in tests.
 
 mod active_config;
+mod draft;
 mod group;
 mod import;
 mod incoming;
 mod log_key;
 mod notifications;
 mod peer_message;
+mod pieces;
 mod pipeline;
 mod record;
 mod reload;
@@ -39,6 +41,7 @@ use crate::mute::inhibit::Inhibitor;
 use crate::mute::silence::Silencer;
 
 pub use active_config::{ActiveConfig, IntegrationRef};
+pub(crate) use draft::Draft;
 use group::AggregationGroup;
 pub(crate) use group::Progress;
 pub use incoming::PostResult;

@@ -7,10 +7,11 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::warn;
 
+use super::lock::visiting;
 use super::{Senders, Shared};
 use crate::deliver::lease::ATTEMPT_MAX;
 use crate::deliver::notification_log::LogKey;
-use crate::dispatch::{Attempt, Command, Dispatcher, Progress};
+use crate::dispatch::{Attempt, Command, Dispatcher, Draft, Progress};
 use crate::send::{FailureReason, SendResult, Sender};
 
 /// Maximum number of notifications that one integration sends concurrently. Further notifications wait.
@@ -78,6 +79,11 @@ impl Shared {
 
     /// Begins an attempt, once the alerts and silences that have arrived since the flush have been compared.
     async fn begin(&self, key: &LogKey) -> (Vec<Command>, Option<Attempt>) {
+        let draft = self.dispatcher.in_turn(|it| it.lock().draft(key, &self.context())).await;
+        if let Some(draft) = draft {
+            return self.begin_large(key, draft).await;
+        }
+
         let mut progress = Progress::default();
         loop {
             let step = |dispatcher: &mut Dispatcher| {
@@ -89,6 +95,21 @@ impl Shared {
                 None => tokio::task::yield_now().await,
             }
         }
+    }
+
+    /// Begins an attempt for a large group. The dispatcher is unlocked between the pieces and during the decision.
+    async fn begin_large(&self, key: &LogKey, mut draft: Draft) -> (Vec<Command>, Option<Attempt>) {
+        loop {
+            let gather = |dispatcher: &mut Dispatcher| dispatcher.gather(key, &mut draft, &self.context());
+            if self.dispatcher.in_turn(|it| it.work(gather)).await {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+
+        let decision = visiting(draft.alerts(), || draft.decide());
+        let begin = |dispatcher: &mut Dispatcher| dispatcher.begin_drafted(key, &draft, decision, &self.context());
+        self.dispatcher.in_turn(|it| it.work(begin)).await
     }
 
     /// Counts the first attempt of a flush as a notification. If the notification of an earlier flush was still being

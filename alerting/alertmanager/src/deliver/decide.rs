@@ -137,9 +137,9 @@ fn with(
     alerts: &[&Arc<Alert>],
     renotify: bool,
 ) -> BTreeMap<LabelSet, NotifiedAlert> {
-    notified.extend(
-        alerts.iter().map(|alert| (alert.labels.clone(), NotifiedAlert { alert: Arc::clone(alert), renotify })),
-    );
+    // The alerts are sorted, so this takes linear time, unlike inserting them one by one.
+    let added = alerts.iter().map(|alert| (alert.labels.clone(), NotifiedAlert { alert: Arc::clone(alert), renotify }));
+    notified.append(&mut added.collect());
     notified
 }
 

@@ -1,16 +1,18 @@
 //! Aggregation groups: which alerts belong to each, when each is flushed, and which notifications are due at a flush.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_model::LabelSet;
 
+use super::pieces::{Span, Sweep, WHOLE};
 use super::pipeline::Pipeline;
 use super::{Command, Context, Dispatcher, GroupId, LogKeyParts, Routed};
 use crate::alerts::{Alert, AsOf};
 use crate::deliver::FlushNumber;
-use crate::deliver::decide::{Decision, Flush, Group, GroupAlert, decide};
+use crate::deliver::decide::{Decision, Flush, Group, GroupAlert, Integration, decide};
 use crate::deliver::lease::Event;
 use crate::deliver::notification_log::{Entry, LogKey};
 use crate::deliver::schedule::{FirstAlert, Schedule, Timing};
@@ -35,6 +37,25 @@ pub(super) struct AggregationGroup {
     pub pipelines: Vec<LogKey>,
     /// The preparation of the flush that is due.
     pub progress: Progress,
+    /// The part of the due flush that is done, if the group is large.
+    pub sweep: Sweep,
+}
+
+/// Everything that the decision for one integration reads. It borrows nothing from the dispatcher.
+#[derive(Debug)]
+pub(super) struct Inputs {
+    pub alerts: Vec<GroupAlert>,
+    is_time_muted: bool,
+    pub integration: Integration,
+    pub last: Option<Arc<Entry>>,
+    flush: Flush,
+}
+
+impl Inputs {
+    pub(super) fn decide(&self) -> Decision {
+        let group = Group { alerts: &self.alerts, is_time_muted: self.is_time_muted };
+        decide(group, self.integration, self.last.as_deref(), self.flush)
+    }
 }
 
 /// How far the alerts of a group have been compared with the silences.
@@ -75,6 +96,7 @@ impl AggregationGroup {
     pub(super) fn clear_route(&mut self) {
         self.routed_by = None;
         self.alerts.clear();
+        self.sweep = Sweep::default();
     }
 
     pub(super) fn next_at(&self) -> Option<i64> {
@@ -158,6 +180,7 @@ impl Dispatcher {
             schedule: None,
             pipelines: Vec::new(),
             progress: Progress::default(),
+            sweep: Sweep::default(),
         })
     }
 
@@ -224,6 +247,9 @@ impl Dispatcher {
     pub(super) fn set_schedule(&mut self, id: &GroupId, schedule: Option<Schedule>) {
         let Some(group) = self.groups.get_mut(id) else { return };
         group.next_at().into_iter().for_each(|at| _ = self.flushes.remove(&(at, id.clone())));
+        if group.schedule != schedule {
+            group.sweep = Sweep::default();
+        }
         group.schedule = schedule;
         group.next_at().into_iter().for_each(|at| _ = self.flushes.insert((at, id.clone())));
     }
@@ -235,9 +261,20 @@ impl Dispatcher {
 
     /// Flushes a group whose flush time has been reached.
     pub(super) fn flush(&mut self, id: &GroupId, ctx: &Context, commands: &mut Vec<Command>) {
-        self.track_muted(id, ctx.as_of());
-        self.forget_unnotified(id, ctx.as_of());
+        let as_of = ctx.as_of();
+        self.track_muted(id, &WHOLE, as_of);
+        self.forget_unnotified(id, &WHOLE, as_of);
+        self.finish_flush(id, |it, key, number| it.decide(key, number, as_of) != Decision::Nothing, ctx, commands);
+    }
 
+    /// Advances the schedule of a group, and tells each of its leases whether a notification is due.
+    pub(super) fn finish_flush(
+        &mut self,
+        id: &GroupId,
+        is_due: impl Fn(&Self, &LogKey, FlushNumber) -> bool,
+        ctx: &Context,
+        commands: &mut Vec<Command>,
+    ) {
         let Some(group) = self.groups.get(id) else { return };
         let (keys, timing, Some(mut schedule)) = (group.pipelines.clone(), group.route_options.timing, group.schedule)
         else {
@@ -252,7 +289,7 @@ impl Dispatcher {
         let Some(number) = due else { return };
 
         for key in &keys {
-            let is_due = self.decide(key, number, ctx.as_of()) != Decision::Nothing;
+            let is_due = is_due(self, key, number);
             self.handle(key, Event::Flush { number, is_due }, ctx, commands);
         }
 
@@ -263,29 +300,34 @@ impl Dispatcher {
         }
     }
 
-    /// Updates the group's `always_muted` and the `resolved_unmuted` of its pipelines at a flush.
-    fn track_muted(&mut self, id: &GroupId, as_of: AsOf) {
+    /// Updates the group's `always_muted` and the `resolved_unmuted` of its pipelines at a flush, for the alerts in `span`.
+    pub(super) fn track_muted(&mut self, id: &GroupId, span: &Span, as_of: AsOf) {
         let Some(group) = self.groups.get(id) else { return };
         let entries: Vec<_> = group.pipelines.iter().filter_map(|key| self.log.get(key)).collect();
         let is_unnotified = |labels: &&LabelSet| entries.iter().all(|entry| !entry.notified.contains_key(*labels));
-        let mut always_muted = BTreeSet::new();
+        let mut always_muted = Vec::new();
         let mut resolved_unmuted = Vec::new();
-        for alert in group.alerts.iter().filter(is_unnotified).filter_map(|labels| self.alerts.get(labels, as_of)) {
+        let unnotified = group.alerts.range(span.clone()).filter(is_unnotified);
+        for alert in unnotified.filter_map(|labels| self.alerts.get(labels, as_of)) {
             match (alert.fires(as_of), self.mutes(&alert.labels, as_of)) {
-                (true, true) => _ = always_muted.insert(alert.labels.clone()),
+                (true, true) => always_muted.push(alert.labels.clone()),
                 (false, false) if group.always_muted.contains(&alert.labels) => resolved_unmuted.push(alert.clone()),
                 _ => {}
             }
         }
 
         let group = self.groups.get_mut(id).expect("it was just there");
-        group.always_muted = always_muted;
+        group.always_muted.extract_if(span.clone(), |_| true).for_each(drop);
+        group.always_muted.extend(always_muted);
+        let is_first_piece = matches!(span.0, Bound::Unbounded);
         for key in &group.pipelines {
             let Some(pipeline) = self.pipelines.get_mut(key) else { continue };
             // A slow or failing notification outlasts its flush.
             let is_pending = !pipeline.lease.is_idle();
             let is_resolved = |labels: &LabelSet| self.alerts.get(labels, as_of).is_some_and(|it| !it.fires(as_of));
-            pipeline.resolved_unmuted.retain(|alert| is_pending && is_resolved(&alert.labels));
+            if is_first_piece {
+                pipeline.resolved_unmuted.retain(|alert| is_pending && is_resolved(&alert.labels));
+            }
             pipeline.resolved_unmuted.extend(resolved_unmuted.iter().cloned());
         }
     }
@@ -300,51 +342,63 @@ impl Dispatcher {
         pipeline.resolved_unmuted.iter().filter(|alert| !fires_again(alert)).chain(resolved_since).cloned().collect()
     }
 
-    /// Removes alerts that are resolved or no longer routed to the group, once no receiver believes them to be firing.
-    pub(super) fn forget_unnotified(&mut self, id: &GroupId, as_of: AsOf) {
+    /// Removes the alerts in `span` that are resolved or no longer routed to the group, once no receiver believes them to
+    /// be firing.
+    pub(super) fn forget_unnotified(&mut self, id: &GroupId, span: &Span, as_of: AsOf) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let log = &self.log;
         let alerts = &self.alerts;
         let routed = &self.routed;
         let unsaved = &mut self.unsaved;
         let entries: Vec<_> = group.pipelines.iter().filter_map(|key| log.get(key)).collect();
-        group.alerts.retain(|labels| {
+        // A draft may have read an alert while it fired. The receiver must then learn that it is resolved.
+        let is_drafting = group.pipelines.iter().filter_map(|key| self.pipelines.get(key)).any(|it| it.is_drafting);
+        let is_forgotten = |labels: &LabelSet| {
             let known = alerts.get(labels, as_of);
             let fires = known.is_some_and(|alert| alert.fires(as_of));
-            let is_notified = entries.iter().any(|entry| entry.notified.contains_key(labels));
-            if known.is_some() && !fires && !is_notified {
+            if fires && routes_to(routed, labels, id) || entries.iter().any(|it| it.notified.contains_key(labels)) {
+                return false;
+            }
+            if known.is_some() && !fires {
                 unsaved.alert_resolved(labels);
             }
-            is_notified || fires && routes_to(routed, labels, id)
-        });
+            !is_drafting
+        };
+        group.alerts.extract_if(span.clone(), is_forgotten).for_each(drop);
     }
 
     /// Decides what the integration for `key` must be sent at this moment.
     pub(super) fn decide(&self, key: &LogKey, number: FlushNumber, as_of: AsOf) -> Decision {
-        let Some(pipeline) = self.pipelines.get(key) else { return Decision::Nothing };
-        let id = &pipeline.group;
-        let integration = pipeline.integration_ref.integration;
-        let Some(group) = self.groups.get(id) else { return Decision::Nothing };
+        let Some(mut inputs) = self.inputs(key, number, as_of) else { return Decision::Nothing };
+        inputs.alerts = self.group_alerts(&self.pipelines[key].group, &WHOLE, as_of);
+        inputs.decide()
+    }
 
-        let known = group.alerts.iter().filter_map(|labels| self.alerts.get(labels, as_of));
-        let alerts: Vec<_> = known
-            .map(|alert| {
-                let is_muted = self.is_muted(id, &alert.labels, as_of);
-                GroupAlert {
-                    alert: alert.clone(),
-                    is_muted,
-                    is_stale: self.is_stale(&alert.labels, as_of),
-                    is_superseded: self.is_superseded(alert, as_of),
-                }
-            })
-            .collect();
-
-        let is_time_muted = !self.muted_by_intervals(group, as_of).is_empty();
+    /// Returns the inputs of a decision, as yet without alerts.
+    pub(super) fn inputs(&self, key: &LogKey, number: FlushNumber, as_of: AsOf) -> Option<Inputs> {
+        let pipeline = self.pipelines.get(key)?;
+        let group = self.groups.get(&pipeline.group)?;
         let repeat_flushes = group.route_options.repeat_flushes;
         let rules_known_until = self.rules_known_until();
-        let flush = Flush { number, repeat_flushes, rules_known_until, up_since: self.settling.up_since, as_of };
-        let notified = self.log.get(key).map(|entry| &**entry);
-        decide(Group { alerts: &alerts, is_time_muted }, integration, notified, flush)
+        Some(Inputs {
+            alerts: Vec::new(),
+            is_time_muted: !self.muted_by_intervals(group, as_of).is_empty(),
+            integration: pipeline.integration_ref.integration,
+            last: self.log.get(key).cloned(),
+            flush: Flush { number, repeat_flushes, rules_known_until, up_since: self.settling.up_since, as_of },
+        })
+    }
+
+    /// Returns the current state of the group's alerts in `span`.
+    pub(super) fn group_alerts(&self, id: &GroupId, span: &Span, as_of: AsOf) -> Vec<GroupAlert> {
+        let known = self.groups[id].alerts.range(span.clone()).filter_map(|labels| self.alerts.get(labels, as_of));
+        let state = |alert: &Arc<Alert>| GroupAlert {
+            alert: alert.clone(),
+            is_muted: self.is_muted(id, &alert.labels, as_of),
+            is_stale: self.is_stale(&alert.labels, as_of),
+            is_superseded: self.is_superseded(alert, as_of),
+        };
+        known.map(state).collect()
     }
 
     /// Returns the names of the time intervals that mute a group.

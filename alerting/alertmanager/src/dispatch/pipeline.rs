@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use twox_hash::XxHash3_128;
 
+use super::pieces::WHOLE;
 use super::{Command, Context, Dispatcher, GroupId, IntegrationRef, PeerMessage};
 use crate::alerts::Alert;
 use crate::deliver::claim::{Claim, LeaseMessage};
@@ -24,6 +25,8 @@ pub(super) struct Pipeline {
     /// The alerts that were always muted, and that a flush has found resolved and no longer muted. As in the Alertmanager,
     /// the notification of that flush lists them as resolved. They cause none, because the log could not prevent a duplicate.
     pub resolved_unmuted: Vec<Arc<Alert>>,
+    /// Whether a [`super::Draft`] for the next attempt exists.
+    pub is_drafting: bool,
     /// The time under which this pipeline is registered in the dispatcher's timers.
     wake_at: Option<Duration>,
     /// The attempt that this node is making or is about to make.
@@ -52,7 +55,15 @@ pub struct Attempt {
 impl Pipeline {
     pub(super) fn new(group: GroupId, integration_ref: IntegrationRef, key: LogKey, me: NodeId) -> Self {
         let lease = Lease::new(key, me);
-        Self { group, integration_ref, lease, resolved_unmuted: Vec::new(), wake_at: None, sending: None }
+        Self {
+            group,
+            integration_ref,
+            lease,
+            resolved_unmuted: Vec::new(),
+            is_drafting: false,
+            wake_at: None,
+            sending: None,
+        }
     }
 
     pub(super) fn is_sending(&self) -> bool {
@@ -93,16 +104,29 @@ impl Dispatcher {
     /// Begins an attempt once the integration may send, by repeating the decision. If there is something to send, the
     /// log records the attempt, and the caller must write the log to disk before sending.
     pub fn begin(&mut self, key: &LogKey, ctx: &Context) -> (Vec<Command>, Option<Attempt>) {
-        let mut commands = Vec::new();
-        let sending = self.pipelines.get(key).and_then(|pipeline| pipeline.sending.as_ref());
-        let Some(claim) = sending.filter(|sending| sending.begun.is_none()).map(|sending| sending.claim) else {
-            return (commands, None);
-        };
+        let Some((claim, number)) = self.pending_claim(key) else { return (Vec::new(), None) };
+        let decision = self.decide(key, number, ctx.as_of());
+        self.begin_with(key, claim, decision, ctx)
+    }
 
+    /// Returns the claim whose attempt has yet to begin, and the flush number for its decision.
+    pub(super) fn pending_claim(&self, key: &LogKey) -> Option<(Claim, FlushNumber)> {
+        let claim = self.pipelines.get(key)?.sending.as_ref().filter(|sending| sending.begun.is_none())?.claim;
         // Use the highest known flush number, because repeats are counted in flushes and a node that has known the
         // group for longer has counted further.
         let newest = self.schedule_of(key).map_or(0, |schedule| schedule.next.saturating_sub(1));
-        match self.decide(key, claim.flush.max(newest), ctx.as_of()) {
+        Some((claim, claim.flush.max(newest)))
+    }
+
+    pub(super) fn begin_with(
+        &mut self,
+        key: &LogKey,
+        claim: Claim,
+        decision: Decision,
+        ctx: &Context,
+    ) -> (Vec<Command>, Option<Attempt>) {
+        let mut commands = Vec::new();
+        match decision {
             Decision::Nothing => self.ended(key, Outcome::NotDue, ctx, &mut commands),
             Decision::Record(mut entry) => {
                 entry.written_by(self.me, ctx.now);
@@ -114,7 +138,7 @@ impl Dispatcher {
                 let last = self.log.get(key).cloned();
                 self.log.put(key, &notification.begun);
 
-                let entry = Arc::new(notification.begun.clone());
+                let entry = self.log.get(key).expect("it was just put there").clone();
                 let message = PeerMessage::Begun { key: key.clone(), entry };
                 commands.extend(ctx.alive_peers.iter().map(|to| Command::Send { to: *to, message: message.clone() }));
 
@@ -147,7 +171,7 @@ impl Dispatcher {
             |retry_after| Outcome::Later(backoff::wait(claim.attempt, retry_after, self.rest(key, ctx), jitter));
         let (outcome, entry) = match send_result {
             SendResult::Accepted { receiver_data } => {
-                (Outcome::Notified, Some(Entry { receiver_data, ..notification.notified.clone() }))
+                (Outcome::Notified, Some(Entry { receiver_data, ..notification.notified }))
             }
             // Some recipients believe the alerts to be firing, as after an unknown outcome.
             SendResult::Partial { receiver_data, .. } => {
@@ -193,7 +217,7 @@ impl Dispatcher {
             // Drop resolved alerts first, so that the same disk write as the entry records that they need no further
             // notification.
             let group = pipeline.group.clone();
-            self.forget_unnotified(&group, ctx.as_of());
+            self.forget_unnotified(&group, &WHOLE, ctx.as_of());
         }
         self.handle(key, Event::Attempted(outcome), ctx, commands);
     }

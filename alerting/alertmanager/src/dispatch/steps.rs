@@ -1,7 +1,8 @@
 //! Divides the due flushes into short steps, between which the dispatcher handles other events.
 //!
-//! Only the comparison of a group's alerts with the silences grows with both, so it is done beforehand, in as many steps as
-//! it takes. The flush itself then reads the remembered results, and is never interrupted.
+//! The comparison of a group's alerts with the silences grows with both, so it is done beforehand, in as many steps as it
+//! takes. The flush of a small group then reads the remembered results, and is not interrupted. That of a large group
+//! visits one of its [`super::pieces`] in each step.
 
 use std::ops::Bound;
 
@@ -58,7 +59,7 @@ impl Dispatcher {
         due.into_iter().take(STEP_WORK / FLUSH_WORK).map(|(_, at, id)| (at, id.clone())).collect()
     }
 
-    /// Flushes a group, unless its comparisons use up the work that is left.
+    /// Flushes a group, unless its comparisons or a piece of it use up the work that is left.
     fn work_on(
         &mut self,
         at: TimestampMs,
@@ -67,6 +68,12 @@ impl Dispatcher {
         ctx: &Context,
         commands: &mut Vec<Command>,
     ) {
+        if self.groups.get(id).is_some_and(AggregationGroup::needs_pieces) {
+            *work_left = 0;
+            self.flush_piece(at, id, ctx, commands);
+            return;
+        }
+
         if let Some(mut progress) = self.groups.get_mut(id).map(|group| std::mem::take(&mut group.progress)) {
             let group = &self.groups[id];
             if !self.compare(group, &mut progress, work_left, ctx.now) {

@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{SingleNode, at_slot, context};
+use super::{SingleNode, accepted, at_slot, context};
+use crate::deliver::decide::Decision;
+use crate::deliver::notification_log::LogKey;
+use crate::dispatch::pieces::PIECE_ALERTS;
 use crate::dispatch::steps::{ALERT_WORK, STEP_WORK};
-use crate::dispatch::{Command, Progress};
+use crate::dispatch::{Command, Draft, Progress};
 use crate::matcher::{Grammar, parse_matchers};
 use crate::mute::silence::Silence;
 
@@ -127,4 +130,88 @@ fn the_oldest_evaluation_is_known_without_visiting_the_rule_groups() {
 
     node.dispatcher.rule_groups.clear();
     assert_eq!(node.dispatcher.rules_known_until(), Some(4), "a decision reads no rule group");
+}
+
+/// The size of a group of three pieces.
+const LARGE: usize = 2 * PIECE_ALERTS + 1;
+
+/// Returns a node whose large group has been flushed at second 10, and the key of the attempt that is due.
+fn with_large_flush(mut node: SingleNode) -> (SingleNode, LogKey) {
+    post(&mut node, "Storm", 0..LARGE);
+    node.dispatcher.tick(&context(9));
+    let commands = ticks(&mut node, 10).concat();
+    let [Command::Attempt(key)] = &commands[..] else { panic!("one attempt is due") };
+    node.now = 10;
+    (node, key.clone())
+}
+
+/// Reads the group at second 10, and checks the size of each piece.
+fn gathered(node: &mut SingleNode, key: &LogKey) -> Draft {
+    let mut draft = node.dispatcher.draft(key, &context(10)).unwrap();
+    let mut is_complete = false;
+    while !is_complete {
+        let before = draft.alerts();
+        is_complete = node.dispatcher.gather(key, &mut draft, &context(10));
+        assert!(draft.alerts() - before <= PIECE_ALERTS);
+    }
+    draft
+}
+
+#[test]
+fn a_large_group_is_flushed_one_piece_in_each_tick() {
+    let mut node = SingleNode::new();
+    post(&mut node, "Storm", 0..LARGE);
+    node.now = 1;
+    post(&mut node, "Unrelated", 0..1);
+
+    let ticks = ticks(&mut node, 11);
+    let attempts: Vec<_> = ticks.iter().map(|it| (attempts(it, "Unrelated"), attempts(it, "Storm"))).collect();
+    assert_eq!(attempts, [(1, 0), (0, 0), (0, 1)]);
+}
+
+#[test]
+fn a_drafted_notification_is_complete_and_only_a_change_in_some_piece_causes_the_next() {
+    let (mut node, key) = with_large_flush(SingleNode::new());
+    let mut draft = gathered(&mut node, &key);
+    let decision = draft.decide();
+    assert_eq!(decision, node.dispatcher.decide(&key, 1, context(10).as_of()));
+    let (_, attempt) = node.dispatcher.begin_drafted(&key, &draft, decision, &context(10));
+    assert_eq!(attempt.unwrap().message.firing.len(), LARGE);
+    node.dispatcher.attempted(&key, accepted(), 0.5, &context(10));
+    node.dispatcher.saved(&key, &context(10));
+
+    assert_eq!(attempts(&ticks(&mut node, 70).concat(), "Storm"), 0);
+    // These alerts are in the first, the second and the last piece.
+    for (job, second) in [("a", 130), ("host-3a", 190), ("z", 250)] {
+        node.now = second - 1;
+        node.post(&format!("alertname=Storm team=db job={job}"), 1000);
+        assert_eq!(node.notified_until(second + 5).len(), 1, "{job}");
+    }
+}
+
+#[test]
+fn a_draft_is_not_sent_if_another_node_has_notified_meanwhile() {
+    let (mut node, key) = with_large_flush(SingleNode::new());
+    let mut draft = gathered(&mut node, &key);
+    let decision = draft.decide();
+    let Decision::Send(notification) = &decision else { panic!("a notification is due") };
+    node.dispatcher.log.put(&key, &notification.notified);
+
+    assert!(node.dispatcher.begin_drafted(&key, &draft, decision, &context(10)).1.is_none());
+}
+
+#[test]
+fn an_alert_that_ends_after_a_draft_has_read_it_stays_in_its_group() {
+    let mut node = SingleNode::new();
+    node.post("alertname=Storm team=db job=brief", 15);
+    let (mut node, key) = with_large_flush(node);
+    let mut draft = gathered(&mut node, &key);
+    let decision = draft.decide();
+    for second in 11..=70 {
+        ticks(&mut node, second);
+    }
+
+    let (_, attempt) = node.dispatcher.begin_drafted(&key, &draft, decision, &context(70));
+    assert_eq!(attempt.unwrap().message.firing.len(), LARGE + 1);
+    assert_eq!(node.dispatcher.group_sizes()[0].1, LARGE + 1);
 }

@@ -38,7 +38,7 @@ use crate::alerts::store::Limits;
 use crate::config::Config;
 use crate::deliver::NodeId;
 use crate::deliver::notification_log::LogKey;
-use crate::dispatch::{ActiveConfig, Command, Context, Dispatcher, Options, PeerMessage, PostResult};
+use crate::dispatch::{ActiveConfig, Command, Context, Dispatcher, LogRow, Options, PeerMessage, PostResult};
 use crate::import::nflog::NflogEntry;
 use crate::mute::silence::Silencer;
 pub use crate::send::Senders;
@@ -93,6 +93,10 @@ struct Shared {
     clock: Arc<dyn Clock>,
     /// The task that holds this lock also writes the records of all tasks that wait for it (group commit).
     journal: tokio::sync::Mutex<Journal>,
+    /// The large log entries that the journal does not have yet. Encoding one takes too long for a group commit.
+    large_rows: Mutex<BTreeMap<LogKey, LogRow>>,
+    /// Held while a large log entry is encoded and written, so that only one is in memory in that form.
+    large_turn: tokio::sync::Mutex<()>,
     /// The error of the last write to the journal, until a write succeeds.
     write_failure: Mutex<Option<WriteFailure>>,
     outbox: Outbox,
@@ -151,6 +155,8 @@ impl Alertmanager {
             peers,
             clock,
             journal: tokio::sync::Mutex::new(journal),
+            large_rows: Mutex::default(),
+            large_turn: tokio::sync::Mutex::default(),
             write_failure: Mutex::default(),
             gc_interval: settings.gc_interval,
             notifies_from: ctx.monotonic.saturating_add(settings.start_delay),
@@ -253,7 +259,7 @@ impl Alertmanager {
             }
         };
 
-        if let ((), Err(error)) = tokio::join!(copied, self.0.save())
+        if let ((), Err(error)) = tokio::join!(copied, self.0.save_small())
             && !self.0.save_on_a_peer(&message, &ctx.alive_peers).await
         {
             posted.unsaved = Some(error);
@@ -361,7 +367,7 @@ impl Shared {
 
     async fn save_for(self: Arc<Self>, key: LogKey) {
         // A full disk does not hold back notifications. At worst, one is repeated after a restart.
-        let _ = self.save().await;
+        let _ = self.save_entry(&key).await;
         let commands = self.dispatcher.in_turn(|it| it.lock().saved(&key, &self.context())).await;
         self.carry_out(commands);
     }

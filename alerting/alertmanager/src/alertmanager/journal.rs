@@ -40,6 +40,21 @@ pub(super) struct Journal {
     in_flight: Option<Task<io::Result<Written>>>,
 }
 
+/// A record that has been encoded beforehand, so that the journal is not occupied for that long.
+#[derive(Debug)]
+pub(super) struct EncodedRow {
+    bytes: Vec<u8>,
+    alerts: usize,
+}
+
+impl EncodedRow {
+    pub(super) fn new(record: &Record) -> Self {
+        let records = std::slice::from_ref(record);
+        let (bytes, _) = write_rows(Vec::new(), records).expect("writing to memory does not fail");
+        Self { bytes, alerts: alerts(records) }
+    }
+}
+
 #[derive(Debug)]
 struct Written {
     file: Appender,
@@ -100,13 +115,18 @@ impl Journal {
         self.file.is_none() || (self.bytes > REWRITE_BYTES_MIN && self.bytes > GROWTH_MAX * self.first_bytes)
     }
 
-    /// Appends `fresh` and returns once it is synced. If `all` is given, it replaces the file's content instead, unless
-    /// most of that content is still current.
-    pub(super) async fn write(&mut self, fresh: Vec<Record>, mut all: Option<Vec<Record>>) -> io::Result<()> {
+    /// Appends `encoded` and `fresh`, and returns once they are synced. If `all` is given, it replaces the file's content
+    /// instead, unless most of that content is still current.
+    pub(super) async fn write(
+        &mut self,
+        encoded: Option<Arc<EncodedRow>>,
+        fresh: Vec<Record>,
+        mut all: Option<Vec<Record>>,
+    ) -> io::Result<()> {
         if self.file.is_some() && all.take_if(|all| self.alerts < 2 * alerts(all)).is_some() {
             self.first_bytes = self.bytes / 2;
         }
-        if fresh.is_empty() && all.is_none() {
+        if encoded.is_none() && fresh.is_empty() && all.is_none() {
             return Ok(());
         }
 
@@ -115,15 +135,18 @@ impl Journal {
             let _ = before.await;
         }
 
-        let count = alerts(all.as_ref().unwrap_or(&fresh));
+        let appended = alerts(&fresh) + encoded.as_ref().map_or(0, |row| row.alerts);
+        let count = all.as_deref().map_or(appended, alerts);
         let files = self.files.clone();
         let dir = self.dir.clone();
         let file = self.file.take();
         let work = move || match (file, all) {
-            (Some(file), None) => {
+            (Some(mut file), None) => {
+                let row = encoded.as_ref().map_or(&[][..], |row| row.bytes.as_slice());
+                file.write_all(row)?;
                 let (appender, bytes) = write_rows(file, &fresh)?;
                 appender.file.sync_data()?;
-                Ok(Written { file: appender, bytes, is_rewrite: false })
+                Ok(Written { file: appender, bytes: row.len() as u64 + bytes, is_rewrite: false })
             }
             (_, all) => {
                 // An unfinished draft would take up the space that the next attempt needs.
@@ -255,8 +278,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (mut journal, none) = Journal::open(Arc::new(Disk), dir.path()).unwrap();
         assert_eq!(none.len(), 0);
-        journal.write(Vec::new(), Some(vec![alert("a")])).await.unwrap();
-        journal.write(vec![alert("b"), alert("c")], None).await.unwrap();
+        journal.write(None, Vec::new(), Some(vec![alert("a")])).await.unwrap();
+        journal.write(None, vec![alert("b"), alert("c")], None).await.unwrap();
         let (_, records) = Journal::open(Arc::new(Disk), dir.path()).unwrap();
         assert_eq!(shown(&records), shown(&[alert("a"), alert("b"), alert("c")]));
     }
@@ -269,8 +292,8 @@ mod tests {
         runtime.block_on(async {
             let (mut journal, _) = Journal::open(Arc::new(Disk), dir.path()).unwrap();
             let many = vec![alert("long ago"); 20_000];
-            assert!(journal.write(Vec::new(), Some(many)).now_or_never().is_none());
-            journal.write(Vec::new(), Some(vec![alert("now")])).await.unwrap();
+            assert!(journal.write(None, Vec::new(), Some(many)).now_or_never().is_none());
+            journal.write(None, Vec::new(), Some(vec![alert("now")])).await.unwrap();
         });
         // Dropping the runtime waits for the writes in flight.
         drop(runtime);
@@ -282,11 +305,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (mut journal, _) = Journal::open(Arc::new(Disk), dir.path()).unwrap();
         let long = |name: char| alert(&name.to_string().repeat(1 << 20));
-        journal.write(Vec::new(), Some(vec![long('a')])).await.unwrap();
+        journal.write(None, Vec::new(), Some(vec![long('a')])).await.unwrap();
         let mut rows = Vec::new();
         for (fresh, all) in [("bcde", "abcde"), ("f", "abcdef"), ("gh", "gh"), ("gggg", "gh"), ("h", "gh")] {
             let [fresh, all] = [fresh, all].map(|names| names.chars().map(long).collect());
-            journal.write(fresh, journal.is_outgrown().then_some(all)).await.unwrap();
+            journal.write(None, fresh, journal.is_outgrown().then_some(all)).await.unwrap();
             rows.push(Journal::open(Arc::new(Disk), dir.path()).unwrap().1.len());
         }
         assert_eq!(rows, [5, 6, 8, 12, 2]);

@@ -11,9 +11,12 @@ use futures::future::select_ok;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
+use super::journal::EncodedRow;
+use super::lock::visiting;
 use super::{Alertmanager, Shared};
 use crate::deliver::NodeId;
-use crate::dispatch::PeerMessage;
+use crate::deliver::notification_log::LogKey;
+use crate::dispatch::{PIECE_ALERTS, PeerMessage, Record};
 
 /// How long writes to the journal are suspended after a failure. The next write then rewrites the whole file.
 const BACKOFF: Duration = Duration::from_secs(5);
@@ -45,6 +48,58 @@ impl Alertmanager {
 impl Shared {
     /// Writes all unsaved records to disk. Records that could not be written are part of the next rewrite.
     pub(super) async fn save(&self) -> Result<(), String> {
+        self.save_small().await?;
+        let keys: Vec<_> = self.large_rows.lock().keys().cloned().collect();
+        for key in &keys {
+            self.save_large(key).await?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::save`], without waiting for the large log entries of other keys.
+    pub(super) async fn save_entry(&self, key: &LogKey) -> Result<(), String> {
+        self.save_small().await?;
+        let is_large = self.large_rows.lock().contains_key(key);
+        if is_large { self.save_large(key).await } else { Ok(()) }
+    }
+
+    /// Like [`Self::save`], without waiting for any large log entry.
+    pub(super) async fn save_small(&self) -> Result<(), String> {
+        self.write(None).await
+    }
+
+    /// Encodes a large log entry while others use the journal, and then writes it.
+    async fn save_large(&self, key: &LogKey) -> Result<(), String> {
+        let _turn = self.large_turn.lock().await;
+        let Some(row) = self.large_rows.lock().get(key).cloned() else { return Ok(()) };
+        let entry = row.entry.clone();
+        let encoded = visiting(entry.notified.len(), || EncodedRow::new(&Record::Entry(row)));
+        self.write(Some(Arc::new(encoded))).await?;
+
+        // The row stays until now, so that it is not lost if this task is cancelled. A newer one may have replaced it.
+        let mut large_rows = self.large_rows.lock();
+        if large_rows.get(key).is_some_and(|row| Arc::ptr_eq(&row.entry, &entry)) {
+            large_rows.remove(key);
+        }
+        Ok(())
+    }
+
+    /// Moves the large log entries among `records` to `large_rows`, and returns the other records.
+    fn set_large_aside(&self, records: Vec<Record>) -> Vec<Record> {
+        let mut small = Vec::new();
+        for record in records {
+            match record {
+                Record::Entry(row) if row.entry.notified.len() > PIECE_ALERTS => {
+                    self.large_rows.lock().insert(row.key.clone(), row);
+                }
+                other => small.push(other),
+            }
+        }
+        small
+    }
+
+    /// Writes `encoded` and the unsaved records, except for large log entries.
+    async fn write(&self, encoded: Option<Arc<EncodedRow>>) -> Result<(), String> {
         let mut journal = self.journal.lock().await;
         let begun = self.clock.monotonic();
         let suspended = self.write_failure.lock().clone().filter(|failure| failure.retry_at > begun);
@@ -54,8 +109,9 @@ impl Shared {
 
         loop {
             let (records, all) = self.dispatcher.work(|it| (it.unsaved(), journal.is_outgrown().then(|| it.records())));
+            let records = self.set_large_aside(records);
 
-            let Err(error) = journal.write(records, all).await else {
+            let Err(error) = journal.write(encoded.clone(), records, all).await else {
                 if self.write_failure.lock().take().is_some() {
                     info!("the notification log can be written again");
                 }
@@ -89,7 +145,8 @@ impl Shared {
     /// Starts writing the log entries that peers have sent, unless a write is in progress. A node that restarts while its
     /// peers are down would otherwise repeat all of their notifications. Returns whether it has started a write.
     pub(super) fn save_entries_of_peers(self: &Arc<Self>) -> bool {
-        let is_due = self.dispatcher.lock().has_unsaved_entries();
+        let has_large_rows = !self.large_rows.lock().is_empty() && self.large_turn.try_lock().is_ok();
+        let is_due = has_large_rows || self.dispatcher.lock().has_unsaved_entries();
         is_due && self.start_save_unless_busy()
     }
 

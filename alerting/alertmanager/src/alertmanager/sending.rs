@@ -59,7 +59,7 @@ impl Shared {
         let Some(attempt) = attempt else { return };
 
         // A full disk does not hold back notifications.
-        let _ = self.save().await;
+        let _ = self.save_entry(&key).await;
 
         self.count_begun(&key, &attempt);
         let send_result = match receiver {

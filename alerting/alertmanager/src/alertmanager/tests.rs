@@ -11,13 +11,14 @@ use pharos_model::{Clock, LabelSet, Matcher, TimestampMs};
 use prometheus::Registry;
 use tokio::time::{Instant, sleep};
 
+use super::journal::Journal;
 use super::{Alertmanager, Peers, Senders, Settings, Shared};
 use crate::alerts::merge::PostedAlert;
 use crate::alerts::store::Limits;
 use crate::api::AlertFilter;
 use crate::config::Config;
 use crate::deliver::NodeId;
-use crate::dispatch::{ALERT_WORK, ActiveConfig, Options, STEP_WORK};
+use crate::dispatch::{ALERT_WORK, ActiveConfig, Options, PIECE_ALERTS, Record, STEP_WORK};
 use crate::matcher::Grammar;
 use crate::mute::silence::Silence;
 use crate::send::metrics::Metrics;
@@ -376,4 +377,31 @@ async fn listings_of_several_steps_have_every_alert() {
     assert_eq!((node.counts().alerts["active"], node.counts().alerts["suppressed"]), (count - 11, 11));
     let groups = node.notifications();
     assert_eq!((groups.len(), groups.iter().flat_map(|group| &group.muted).count()), (count, 11));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_its_own_notification_waits_for_a_large_log_entry() {
+    let inbox = Inbox::default();
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(1, 1, dir.path(), &Arc::default(), &inbox);
+    let of_storm = |number: usize| {
+        let mut alert = posted("Storm");
+        alert.labels.extend([("number".to_owned(), number.to_string())]);
+        alert
+    };
+
+    // The entry takes as long to encode as this is held.
+    let turn = node.0.large_turn.lock().await;
+    node.post((0..=PIECE_ALERTS).map(of_storm).collect(), false).await;
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!(node.post(vec![posted("Small")], false).await.unsaved, None);
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!(*inbox.0.lock(), [r#"{}:{alertname="Small"}: Small/"#]);
+
+    drop(turn);
+    sleep(Duration::from_secs(100)).await;
+    assert_eq!(inbox.0.lock().len(), 2);
+    let (_, records) = Journal::open(Arc::new(pharos_fs::Disk), dir.path()).unwrap();
+    let Some(Record::Entry(row)) = records.last() else { panic!("the last row is not a log entry") };
+    assert_eq!(row.entry.notified.values().filter(|it| !it.renotify).count(), PIECE_ALERTS + 1);
 }

@@ -11,7 +11,8 @@ use super::{Context, Dispatcher};
 use crate::alerts::store::VersionedAlert;
 use crate::alerts::{Alert, End};
 
-/// A row of the journal. A later record replaces an earlier one about the same log key or alert.
+/// A row of the journal. A later record replaces an earlier one about the same alert, and those about the same log key
+/// are merged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Record {

@@ -1,12 +1,14 @@
 """`pharos import` neither drops a series as a false duplicate, nor stores a time from two replicas or sources."""
 
+import hashlib
+import json
 import shlex
 import shutil
 from pathlib import Path
 
 import pytest
-from samples import ADMIN, CENTURY, HOUR, ONE_PARTITION, output, total, url
-from servers import Server
+from samples import ADMIN, CENTURY, HOUR, ONE_PARTITION, output, push_document, run, series, total, url, write
+from servers import Server, eventually
 from test_import_series import BEGIN, REPLICAS, counter, minutes, report, stored, write_hours
 from thanos_blocks import write_block
 
@@ -44,8 +46,8 @@ def test_a_label_that_a_target_exposes_names_no_replica(server, pharos, tmp_path
         "rules": ({"job:lag:max replica=db1": FIRST, "job:lag:max replica=db2": OTHER, "job:up:sum": FIRST}, {}),
         "received": (LAGS | {"up replica=a": FIRST, "up replica=b": SECOND}, {}),
     }
-    for site, (series, labels) in exposed.items():
-        write_block(tmp_path, series, SPAN, {"site": site, **labels}, resolution)
+    for site, (content, labels) in exposed.items():
+        write_block(tmp_path, content, SPAN, {"site": site, **labels}, resolution)
     write_hours(tmp_path, {"up": FIRST}, site="pair", replica="b")
     code, result = report(pharos, server, tmp_path, REPLICAS)
     assert (code, len(result["refused"])) == (1, 14)
@@ -82,6 +84,40 @@ def test_separate_runs_do_not_merge_the_series_of_two_sources(server, pharos, tm
     # A compactor has replaced the first block.
     write_block(tmp_path / "compacted", ours, SPAN, sites[0], second)
     assert report(pharos, server, tmp_path / "compacted")[0] == 0
+
+
+@pytest.mark.parametrize("first_metric", ["up", "recorded"])
+def test_each_series_ends_at_its_first_own_scrape(server, pharos, tmp_path, first_metric):
+    """The release stored the samples of both scrapers, and exited with 0."""
+    own = {first_metric: minutes(90, 125, 30), "late": minutes(110, 125, 30), "tried": minutes(95, 100, 30), "dropped": []}
+    write(server, *(series(name, times) for name, times in own.items() if times))
+    old = {f"{name} instance=i job=j": FIRST for name in own}
+    taken = {first_metric: FIRST[:91], "late": FIRST[:111], "tried": FIRST[:96] + FIRST[101:], "dropped": FIRST}
+    count = sum(len(samples) for samples in taken.values())
+    write_hours(tmp_path / "first", old)
+    write_hours(tmp_path / "compacted", old)
+
+    for folder, sent in [("first", count), ("first", 0), ("compacted", count)]:
+        code, result = report(pharos, server, tmp_path / folder)
+        for name, times in own.items():
+            assert stored(server, name) == {f"{name} instance=i job=j": sorted(taken[name] + [(time, 1) for time in times])}
+        assert (code, result["samples"]) == (0, sent)
+
+
+def test_credentials_that_may_not_query_need_until(server, pharos, tmp_path):
+    token = "pharos_" + "A" * 43
+    (tmp_path / "token").write_text(token)
+    grants = [{"roles": ["operator"]}, {"roles": ["write"], "tenants": ["anonymous"]}]
+    identity = {"name": "importer", "token_sha256": hashlib.sha256(token.encode()).hexdigest(), "grants": grants}
+    push_document(server, "auth.yml", json.dumps({"identities": [identity]}))
+    eventually("roles are enforced", lambda: server.ask("GET", "/api/v1/query?query=1")[0] == 401, 30)
+
+    block = write_hours(tmp_path, {"up": FIRST})
+    flag = f"--token-file={tmp_path}/token"
+    done = run(pharos, "import", block, f"--url={url(server)}", flag)
+    assert done.returncode == 1 and "may not query" in done.stderr, done
+    code, result = report(pharos, server, block, flag, f"--until={SPAN[1] // 1000}")
+    assert (code, result["samples"]) == (0, len(FIRST))
 
 
 def test_a_series_that_fills_the_holes_of_an_earlier_run_is_no_collision(server, pharos, tmp_path):
@@ -128,10 +164,10 @@ def test_each_short_block_is_compared_with_the_long_block_of_another_source(serv
 
 
 def test_a_repaired_series_does_not_add_to_its_replica_in_the_same_block(server, pharos, tmp_path):
-    series = {"load replica=a": FIRST, "load replica=b": SECOND}
-    damaged = write_block(tmp_path / "damaged", series, SPAN, {}, flaws={"load replica=a": "checksum"})
+    replicas = {"load replica=a": FIRST, "load replica=b": SECOND}
+    damaged = write_block(tmp_path / "damaged", replicas, SPAN, {}, flaws={"load replica=a": "checksum"})
     assert report(pharos, server, damaged, REPLICAS)[0] == 1
-    shutil.copy(write_block(tmp_path / "whole", series, SPAN, {}) / "chunks/000001", damaged / "chunks")
+    shutil.copy(write_block(tmp_path / "whole", replicas, SPAN, {}) / "chunks/000001", damaged / "chunks")
     import_after_deletion(pharos, server, damaged)
     assert stored(server, "load") == {"load": FIRST}
 

@@ -15,6 +15,7 @@ mod listing;
 mod naming;
 mod other_imports;
 mod outcome;
+mod own_samples;
 mod parts;
 mod plan;
 mod preflight;
@@ -69,7 +70,7 @@ pub(crate) fn command() -> Command {
         )
         .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to import the samples into."))
         .arg(time_flag::since_arg("Import only the samples from this time on."))
-        .arg(time_flag::arg("until", "Import only the samples before this time, such as when Pharos began to scrape the same targets."))
+        .arg(time_flag::arg("until", "Import only the samples before this time."))
         .arg(Arg::new("replica-label").long("replica-label").value_name("NAME").value_parser(ReplicaLabel::parse).action(ArgAction::Append).help(
             "Label of blocks or of series in which replicas differ. It is removed, each series is taken from one replica, and the others fill its holes. With NAME=~REGEX, series lose only these values, and keep the others. May be repeated.",
         ))
@@ -82,7 +83,7 @@ pub(crate) fn command() -> Command {
         .args(connection_args())
         .arg(output::arg())
         .after_help(
-            "The cluster keeps serving queries during the import. If the import is interrupted or fails, run it again. It resumes where it stopped and does not duplicate samples. Each period of a Thanos bucket is taken at the finest resolution that the retention keeps.\n\n\
+            "The cluster keeps serving queries during the import. If the import is interrupted or fails, run it again. It resumes where it stopped and does not duplicate samples. Each series is left out for the time in which Pharos has scraped it too. Each period of a Thanos bucket is taken at the finest resolution that the retention keeps.\n\n\
              Exit codes: 0 all selected data is stored; 1 some data was not imported; 2 invalid usage.\n\n\
              Examples:\n  \
              pharos import /var/lib/prometheus --dry-run\n  \
@@ -143,12 +144,15 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let header = matches.get_one::<String>("tenant").cloned();
     let tenant = header.as_deref().map_or(Ok(TenantId::anonymous()), TenantId::new).context("--tenant")?;
     let client = Client::new(matches)?.with_tenant(header)?.with_timeout(REQUEST_TIMEOUT);
-    let destination = Destination { client, tenant, newest_ms };
+    let may_query = runtime.block_on(destination::may_query(&client));
+    let destination = Destination { client, tenant, newest_ms, may_query };
 
-    if until_ms.is_none() {
-        runtime.block_on(preflight::warn_of_own_scrapes(&plan, &destination));
-    }
     runtime.block_on(preflight::warn_of_retention(&plan, &destination))?;
+    ensure!(
+        may_query || until_ms.is_some(),
+        "these credentials may not query, so the samples that Pharos has scraped or received itself could count twice. \
+         Nothing was sent. Add the role read, or pass the time at which Pharos began to get these series as --until"
+    );
     runtime.block_on(preflight::refuse_other_labels(&plan, &source, &destination))?;
 
     let others = OtherImports::new(&plan, &runtime.block_on(destination.state(ANY_BLOCK, 0))?);

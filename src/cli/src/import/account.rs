@@ -15,7 +15,7 @@ use crate::spans::Spans;
 pub(super) enum Fate {
     /// It has no sample in the times that are taken from its block.
     Excluded,
-    /// Other blocks or replicas have its times.
+    /// Other blocks, other replicas or the cluster's own samples have its times.
     Duplicate,
     Stored,
     Refused,

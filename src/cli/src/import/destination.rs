@@ -29,6 +29,8 @@ pub(super) struct Destination {
     pub tenant: TenantId,
     /// The timestamp of the newest sample in all blocks.
     pub newest_ms: TimestampMs,
+    /// The credentials of an import need not allow queries.
+    pub may_query: bool,
 }
 
 impl Destination {
@@ -47,18 +49,34 @@ impl Destination {
         serde_json::from_value(data).map_err(incompatible_server)
     }
 
-    /// Returns whether the cluster has targets, and had samples of `up` at the end of the newest block without it.
-    pub(super) async fn was_scraping(&self, newest_ulid: &str) -> Result<bool, ClientError> {
-        let up = self.client.get(&format!("query?query=count(up)&time={}", self.newest_ms / 1000)).await?;
-        Ok(!items(&up["data"]["result"]).is_empty()
-            && !items(&self.client.get("scrape_pools").await?["data"]["scrapePools"]).is_empty()
-            && self.state(newest_ulid, 0).await?.progress.iter().flatten().all(|entries| entries.is_empty()))
-    }
-
     /// Returns false only if the tenant has no sample in the span.
     pub(super) async fn may_have_samples(&self, span: BlockSpan) -> Result<bool, ClientError> {
         let path = format!("labels?start={}&end={}&limit=1", seconds(span.start_ms), seconds(span.end_ms - 1));
-        Ok(!items(&self.client.get(&path).await?["data"]).is_empty())
+        let response = retried(async || self.client.get(&path).await).await?;
+        Ok(!items(&response["data"]).is_empty())
+    }
+
+    /// Returns the series that have all these labels, each with the sorted timestamps of its raw samples in the span.
+    pub(super) async fn timestamps(
+        &self,
+        labels: &LabelSet,
+        span: BlockSpan,
+    ) -> Result<Vec<(LabelSet, Vec<TimestampMs>)>, ClientError> {
+        let form = [
+            ("query", format!("{labels}[{}ms]", span.end_ms - span.start_ms)),
+            ("time", seconds(span.end_ms - 1)),
+            ("resolution", "raw".to_owned()),
+        ];
+        let response = retried(async || self.client.post("query", &form).await).await?;
+
+        let mut all = Vec::new();
+        for series in items(&response["data"]["result"]) {
+            let points = items(&series["values"]).iter().chain(items(&series["histograms"]));
+            let mut times = Vec::from_iter(points.filter_map(time_of));
+            times.sort_unstable();
+            all.push((labels_of(series), times));
+        }
+        Ok(all)
     }
 
     /// Returns the series that have all these labels, and a sample in the span. The series API is less exact about time.
@@ -87,7 +105,7 @@ impl Destination {
 
         let point = |point: &Value| -> Option<(TimestampMs, f64)> {
             let value = point[1].as_str().or_else(|| point[1]["count"].as_str())?;
-            Some(((point[0].as_f64()? * 1000.0).round() as i64, value.parse().ok()?))
+            Some((time_of(point)?, value.parse().ok()?))
         };
         let mut matrix = BTreeMap::new();
         for series in items(&response["data"]["result"]) {
@@ -102,6 +120,19 @@ impl Destination {
         let response: Value = retried(async || self.client.post_bytes("import", part.clone()).await).await?;
         Ok(response["data"]["samples"].as_u64().unwrap_or_default())
     }
+}
+
+/// Returns false if the credentials do not allow queries. Other errors are left to the requests that follow.
+pub(super) async fn may_query(client: &Client) -> bool {
+    !client.get("query?query=1").await.is_err_and(|error| is_denied(&error))
+}
+
+pub(super) fn is_denied(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unauthorized { .. } | ClientError::Refused { status: http::StatusCode::FORBIDDEN, .. })
+}
+
+fn time_of(point: &Value) -> Option<TimestampMs> {
+    Some((point[0].as_f64()? * 1000.0).round() as i64)
 }
 
 fn labels_of(series: &Value) -> LabelSet {

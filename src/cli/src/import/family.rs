@@ -9,6 +9,7 @@ use super::choice::{self, Choice, Member, Replica, Track};
 use super::ledger::{Claims, Tails};
 use super::naming::{has_counter_name, has_rule_name, labels_of_earlier_releases};
 use super::other_imports::Probes;
+use super::own_samples::OwnTimes;
 use super::reading::{Content, OpenBlock};
 use super::replica_labels::Role;
 use crate::spans::Spans;
@@ -37,6 +38,7 @@ pub(super) struct Context<'a> {
     pub blocks: &'a [OpenBlock<'a>],
     pub raw_retained: &'a Spans,
     pub probes: &'a Probes,
+    pub own_times: &'a OwnTimes,
     pub tails: &'a Tails,
     /// With the number of this source.
     pub claims: Option<(&'a mut Claims, usize)>,
@@ -83,6 +85,17 @@ impl Candidate {
         }
     }
 
+    /// Gives up the times in which the cluster has samples of its own. Returns whether that leaves a sample out.
+    pub(super) fn yield_to_cluster(&mut self, own_times: &OwnTimes, block: &OpenBlock<'_>) -> bool {
+        let Some(own) = own_times.of_series(&self.labels) else { return false };
+        let is_doubled = |ts: i64| own.contains(ts) && self.kept.contains(ts);
+        let yields = block.planned.is_raw() && self.content.track.times().any(is_doubled);
+        if yields {
+            self.kept = self.kept.without(own);
+        }
+        yields
+    }
+
     /// Returns those of its replica labels that its samples can disprove. Replicas scrape at different times, but
     /// evaluate rules at the same ones.
     fn presumed(&self, blocks: &[OpenBlock<'_>]) -> LabelSet {
@@ -119,7 +132,7 @@ pub(super) fn decide(candidates: &mut [Candidate], context: &mut Context<'_>, ne
     for same in candidates.chunk_by_mut(|a, b| a.labels == b.labels) {
         refuse_unclear(same, blocks);
         refuse_collisions(same, blocks);
-        refuse_stored(same, context.probes);
+        refuse_stored(same, context.probes, context.own_times);
         if let Some((claims, source)) = &mut context.claims {
             refuse_claimed(same, blocks, claims, *source);
         }
@@ -185,9 +198,10 @@ fn refuse_collisions(same: &mut [Candidate], blocks: &[OpenBlock<'_>]) {
 }
 
 /// Refuses a series of which an import of other blocks has stored other samples.
-fn refuse_stored(same: &mut [Candidate], probes: &Probes) {
+fn refuse_stored(same: &mut [Candidate], probes: &Probes, own_times: &OwnTimes) {
     let tracks = Vec::from_iter(same.iter().map(|candidate| &candidate.content.track));
-    if let Some(ts) = probes.contradiction(&same[0].labels, &tracks) {
+    let labels = &same[0].labels;
+    if let Some(ts) = probes.contradiction(labels, &tracks, own_times.of_series(labels)) {
         same.iter_mut().for_each(|candidate| candidate.refuse(Flaw::OtherImport(time(ts))));
     }
 }

@@ -29,6 +29,8 @@ pub(super) struct Ledger {
     pub kept_labels: BTreeSet<String>,
     /// The labels of series that were taken for replicas although the user has not listed them, with their values.
     pub presumed_replicas: BTreeSet<String>,
+    /// Whether samples were left out because the cluster has its own for their time.
+    pub has_yielded_to_cluster: bool,
 }
 
 impl Ledger {

@@ -26,6 +26,11 @@ impl Naming {
         with_external(&own.filter(|name| !self.role(own, name).is_some_and(Role::names_replica)), &self.external)
     }
 
+    /// Returns a selector for the metric of a series with these labels, without the series of other sources.
+    pub(super) fn selector(&self, labels: &LabelSet) -> LabelSet {
+        labels.filter(|name| name == METRIC_NAME || self.external.get(name).is_some())
+    }
+
     /// Returns those labels of a series that have one of some roles.
     pub(super) fn with_role(&self, own: &LabelSet, is_wanted: impl Fn(Role) -> bool) -> LabelSet {
         if self.roles.is_empty() {

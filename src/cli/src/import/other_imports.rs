@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use http::StatusCode;
 use pharos_maintenance::import::ImportState;
 use pharos_model::causes::with_causes;
 use pharos_model::labels::METRIC_NAME;
@@ -13,7 +12,7 @@ use pharos_model::{BlockSpan, LabelSet, Sample, TimeRange, TimestampMs};
 use pharos_storage::manifest::ProgressName;
 
 use super::choice::Track;
-use super::destination::Destination;
+use super::destination::{Destination, is_denied};
 use super::plan::Plan;
 use super::reading::OpenBlock;
 use crate::client::ClientError;
@@ -73,9 +72,7 @@ impl OtherImports {
         };
         match probes {
             // The credentials of an import need not allow queries.
-            Err(
-                error @ (ClientError::Unauthorized { .. } | ClientError::Refused { status: StatusCode::FORBIDDEN, .. }),
-            ) => {
+            Err(error) if is_denied(&error) => {
                 eprint_line(format_args!(
                     "warning: other blocks have been imported for this time, and their series cannot be compared with these: {}",
                     with_causes(&error)
@@ -89,15 +86,26 @@ impl OtherImports {
 }
 
 impl Probes {
-    /// Returns a time at which the cluster has something of a series that none of its `tracks` has.
-    pub(super) fn contradiction(&self, labels: &LabelSet, tracks: &[&Track]) -> Option<TimestampMs> {
+    /// Returns a time at which the cluster has something of a series that none of its `tracks` has. `own` are the times
+    /// of the samples that the cluster may have scraped itself.
+    pub(super) fn contradiction(
+        &self,
+        labels: &LabelSet,
+        tracks: &[&Track],
+        own: Option<&Spans>,
+    ) -> Option<TimestampMs> {
         let (Self::Samples(all) | Self::Maxima(all)) = self;
         let mut stored = all.get(&labels.hash64())?.iter();
 
         let found = if matches!(self, Self::Samples(_)) {
             // The API does not show the bits of a NaN.
             let is_ours = |sample: Sample| sample.value.is_nan() || tracks.iter().any(|track| track.has(sample));
-            stored.find(|sample| tracks.iter().any(|track| track.covers(sample.ts)) && !is_ours(**sample))
+            // If the other blocks were copies of these, the remaining samples are not from them.
+            let is_copy = stored.clone().any(|sample| tracks.iter().any(|track| track.has(*sample)));
+            let is_scraped = |ts: TimestampMs| is_copy && own.is_some_and(|own| own.contains(ts));
+            stored.find(|sample| {
+                tracks.iter().any(|track| track.covers(sample.ts)) && !is_ours(**sample) && !is_scraped(sample.ts)
+            })
         } else {
             let hours = Vec::from_iter(tracks.iter().flat_map(|track| track.windows_at(HOUR_MS)));
             stored.find(|maximum| {
@@ -111,13 +119,12 @@ impl Probes {
     }
 }
 
-/// Returns selectors for all series of the blocks. Each has one metric, and none of the series of other sources.
+/// Returns selectors for all series of the blocks.
 fn selectors(blocks: &[OpenBlock<'_>]) -> BTreeSet<LabelSet> {
     let mut selectors = BTreeSet::new();
     for OpenBlock { files, naming, .. } in blocks {
-        let is_selecting = |name: &str| name == METRIC_NAME || naming.external.get(name).is_some();
         let series = files.index.series().flatten().filter(|(_, series)| series.labels.metric_name().is_some());
-        selectors.extend(series.map(|(_, series)| naming.labels(&series.labels).filter(is_selecting)));
+        selectors.extend(series.map(|(_, series)| naming.selector(&naming.labels(&series.labels))));
     }
     selectors
 }

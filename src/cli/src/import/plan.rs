@@ -92,10 +92,6 @@ impl Plan {
         self.blocks.iter().map(|planned| &planned.labels).collect()
     }
 
-    pub(super) fn raw_blocks(&self) -> impl Iterator<Item = &PlannedBlock> {
-        self.blocks.iter().filter(|planned| planned.is_raw())
-    }
-
     /// Returns the periods in order.
     pub(super) fn periods(&self, labels: &LabelSet) -> Vec<Period> {
         let mut periods = Vec::new();

@@ -30,17 +30,6 @@ pub(super) async fn has_replica_label(plan: &Plan, source: &BlockSource) -> bool
     false
 }
 
-/// Two scrapers take their samples at different times, so reads cannot merge them.
-pub(super) async fn warn_of_own_scrapes(plan: &Plan, destination: &Destination) {
-    let Some(newest) = plan.raw_blocks().max_by_key(|planned| planned.selected.end_ms) else { return };
-    // The credentials of an import need not allow these requests.
-    if destination.was_scraping(&newest.block.meta.ulid).await.unwrap_or(false) {
-        eprint_line(
-            "warning: Pharos has samples of the time at which the blocks end. If it scraped the same targets, that time will have the samples of both: pass --until=TIME with the time at which it began",
-        );
-    }
-}
-
 pub(super) async fn warn_of_retention(plan: &Plan, destination: &Destination) -> Result<(), ClientError> {
     let Some(first) = plan.blocks.first() else { return Ok(()) };
     let state = destination.state(&first.block.meta.ulid, 0).await?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pharos_maintenance::import_part::SeriesWindows;
 use pharos_model::causes::with_causes;
 use pharos_model::sample::is_stale;
-use pharos_model::{BlockSpan, CounterResetHint, LabelSet, Sample, TimeRange};
+use pharos_model::{BlockSpan, CounterResetHint, LabelSet, Sample, TimeRange, TimestampMs};
 use pharos_tsdb_block::chunk::aggregate::AggregateChunk;
 use pharos_tsdb_block::chunk::{self, ChunkSample, Value};
 use pharos_tsdb_block::{BlockError, BlockFiles, ChunkMeta, RawChunk, Segments, Series, SeriesReader, SeriesRef};
@@ -86,6 +86,19 @@ impl<'a> BlockReader<'a> {
 
     pub(super) fn series(&mut self, series: SeriesRef) -> Result<Series, BlockError> {
         self.index.get(series)
+    }
+
+    /// Returns the timestamps of a raw series in a span.
+    pub(super) fn timestamps(&mut self, series: SeriesRef, span: BlockSpan) -> Result<Vec<TimestampMs>, BlockError> {
+        let chunks = self.series(series)?.chunks;
+        let mut times = Vec::new();
+        for meta in chunks.iter().filter(|meta| span.overlaps(TimeRange::new(meta.min_ts, meta.max_ts))) {
+            // Damaged chunks are reported when their content is read.
+            let Ok(raw) = self.segments.read(meta) else { continue };
+            let _ = chunk::decode(raw.encoding, raw.data, |sample| times.push(sample.ts));
+        }
+        times.retain(|ts| span.contains(*ts));
+        Ok(times)
     }
 
     /// Reads the samples of a series. A damaged chunk is a flaw only if its time is wanted.

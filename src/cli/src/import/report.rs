@@ -78,6 +78,11 @@ impl<'a> Report<'a> {
         self.output.result(&result, format_args!("{series}\n{}", progress.summary()))?;
 
         self.warn_of_labels(ledger);
+        if ledger.has_yielded_to_cluster {
+            eprint_line(
+                "note: some series were left out for the time in which Pharos has scraped or received them too",
+            );
+        }
         if failed > 0 {
             eprint_line(format_args!("{failed} of the blocks were not imported, or only in part"));
         }

@@ -16,6 +16,7 @@ use super::ledger::{Claims, Ledger};
 use super::naming::Naming;
 use super::other_imports::OtherImports;
 use super::outcome::{Outcome, failure};
+use super::own_samples::OwnTimes;
 use super::parts::PartSource;
 use super::plan::{Plan, PlannedBlock};
 use super::progress::Progress;
@@ -173,7 +174,8 @@ impl<'a> Session<'a> {
         raw_retained: &Spans,
     ) -> Result<Vec<Selection>, TransferError> {
         let probes = Box::pin(self.other_imports.probe(&self.destination, blocks)).await?;
-        Ok(survey(slice.span, blocks, raw_retained, &probes, &mut self.accounts, &mut self.ledger)?)
+        let own_times = Box::pin(OwnTimes::find(&self.destination, blocks)).await?;
+        Ok(survey(slice.span, blocks, raw_retained, &probes, &own_times, &mut self.accounts, &mut self.ledger)?)
     }
 
     async fn states(&self, slice: &Slice) -> Result<States, ClientError> {
@@ -345,7 +347,7 @@ impl<'a> Session<'a> {
         } else if !sent.is_empty() || series.refused > 0 {
             format!("{} samples", sent.samples())
         } else if series.stored == 0 && series.duplicate > 0 {
-            "not needed: another replica covers its time".to_owned()
+            "not needed: another replica or Pharos itself covers its time".to_owned()
         } else {
             "imported already".to_owned()
         };

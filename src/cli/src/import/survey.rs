@@ -13,6 +13,7 @@ use super::family::{self, Candidate, Context};
 use super::ledger::{Deletions, Ledger, Tails};
 use super::naming::{external_of_earlier_releases, family_hash};
 use super::other_imports::Probes;
+use super::own_samples::OwnTimes;
 use super::parts::Selected;
 use super::reading::{BlockReader, Content, OpenBlock};
 use super::replica_labels::Role;
@@ -45,6 +46,7 @@ pub(super) fn survey(
     blocks: &[OpenBlock<'_>],
     raw_retained: &Spans,
     probes: &Probes,
+    own_times: &OwnTimes,
     accounts: &mut [Account],
     ledger: &mut Ledger,
 ) -> Result<Vec<Selection>, BlockError> {
@@ -71,7 +73,7 @@ pub(super) fn survey(
         let number = claims.begin_slice(source, span.start_ms);
         (claims, number)
     });
-    let mut context = Context { blocks, raw_retained, probes, tails: &tails, claims };
+    let mut context = Context { blocks, raw_retained, probes, own_times, tails: &tails, claims };
     let mut readers = blocks.iter().map(BlockReader::new).collect::<Result<Vec<_>, _>>()?;
     let mut next_tails = Tails::new();
     for family in families {
@@ -84,6 +86,11 @@ pub(super) fn survey(
 
         for same in candidates.chunk_by(|a, b| a.labels == b.labels) {
             same.iter().for_each(|it| it.add_to_basis(same, blocks, &mut selections[it.block].basis));
+        }
+        // This is no part of the basis, because it does not change which replica supplies a time.
+        for candidate in &mut candidates {
+            let block = &blocks[candidate.block];
+            ledger.has_yielded_to_cluster |= candidate.yield_to_cluster(own_times, block);
         }
         for same in candidates.chunk_by(|a, b| a.labels == b.labels && a.block == b.block) {
             let block = &blocks[same[0].block];

@@ -35,7 +35,7 @@ pub fn import(folder: &Path, node: &Node, arguments: &[&str]) -> Output {
 
 fn importing(folder: &Path, node: &Node) -> Command {
     let mut command = binary();
-    command.arg("import").arg(folder).arg(format!("--url={}", node.url("")));
+    command.arg("import").arg(folder).arg(format!("--url={}", node.url(""))).arg("--distinct-label=site");
     command
 }
 

@@ -85,12 +85,12 @@ def test_series_that_expired_in_a_merge_of_overlapping_files_are_sent_again(grou
     server = group.pharos(pharos, "--cluster.partitions=1", *FLAGS[1:], "--storage.downsampling").ready()
     push_document(server, "retention.yml", "retention: [{match: brief, keep: 5h}]")
     eventually("the rule is read", lambda: "retention.yml" in log_of(server), 30)
-    imported(pharos, server, tmp_path)
+    imported(pharos, server, tmp_path, "--distinct-label=site")
     # The rule is announced if the import has overtaken the decision about it.
     eventually("the series have expired", lambda: not confirm(server) and count(server, "brief") == 0, 60)
     assert server.ask("PUT", "/api/v1/config/documents/retention.yml?expected=1", b"retention: []")[0] == 200
     eventually("the rule is gone", lambda: "brief" not in str(server.data("/api/v1/status/retention")), 30)
-    assert imported(pharos, server, tmp_path)[0] == 0
+    assert imported(pharos, server, tmp_path, "--distinct-label=site")[0] == 0
     assert [count(server), count(server, "brief")] == [2 * 18 * 60, 2 * 60]
 
 
@@ -134,8 +134,8 @@ def test_each_time_of_a_thanos_bucket_comes_from_one_replica(group, pharos, tmp_
     server = group.pharos(pharos, *FLAGS, config=retention(plan["needed_retention"])).ready()
     assert imported(pharos, server, tmp_path, flag, f"--since={hour(4)}") == (0, 2 * 18 * 60)
     assert imported(pharos, server, tmp_path, flag, f"--since={hour(0)}") == (0, 2 * 4 * 60)
-    doubling = run(pharos, "import", tmp_path, f"--url={url(server)}")
-    assert doubling.returncode == 1 and "would count twice" in doubling.stderr
+    doubling = run(pharos, "import", tmp_path, f"--url={url(server)}", "--distinct-label=replica")
+    assert doubling.returncode == 1 and "would count twice with" in doubling.stderr
     assert count(server) == count(server, 'seconds_total{site="eu",replica=""}') == 22 * 60
 
     write_blocks(tmp_path, {'up{instance="other"}': hours(0, 1)}, {"labels": {"site": "eu", "replica": "shard"}})
@@ -145,6 +145,21 @@ def test_each_time_of_a_thanos_bucket_comes_from_one_replica(group, pharos, tmp_
 
 def write_thanos_block(folder, names, labels, resolution=0, times=hours(0, 4, 7000)):
     write_block(folder, {name: [(time, 1) for time in times] for name in names}, (BEGIN, BEGIN + 4 * HOUR), labels, resolution)
+
+
+@pytest.mark.parametrize("names", [["replica"], ["pod", "replica"]])
+def test_possible_replicas_are_refused_until_a_flag_says_what_they_are(group, pharos, tmp_path, names):
+    """The release exited with 0, and sums counted both replicas."""
+    for value in "ab":
+        write_thanos_block(tmp_path, ["up"], {"site": "eu"} | dict.fromkeys(names, value))
+    server = group.pharos(pharos, *FLAGS).ready()
+    done = run(pharos, "import", tmp_path, f"--url={url(server)}")
+    assert (done.returncode, count(server)) == (1, 0)
+    assert all(f"--replica-label={name}" in done.stderr and f"--distinct-label={name}" in done.stderr for name in names)
+    assert run(pharos, "import", tmp_path, f"--url={url(server)}", "--distinct-label=site").returncode == 1
+
+    assert imported(pharos, server, tmp_path, "--tenant=pair", *(f"--replica-label={name}" for name in names)) == (0, 4 * 60)
+    assert imported(pharos, server, tmp_path, "--distinct-label=replica") == (0, 2 * 4 * 60)
 
 
 @pytest.mark.parametrize("resolution", [0, HOUR])

@@ -78,7 +78,7 @@ def test_each_period_comes_at_its_finest_resolution_and_replicas_fill_outages(gr
     server.data("/api/v1/query_range", query="count_over_time(up[1h])", start=hour(1), end=hour(40), step=3600)
     assert "2 series are taken to be counters, and 1 to be gauges" in output(pharos, "import", tmp_path, REPLICAS, f"--url={url(server)}")
     assert imported(pharos, server, tmp_path, REPLICAS) == (0, 0)
-    assert "would count twice" in run(pharos, "import", tmp_path, f"--url={url(server)}", f"--until={hour(3)}").stderr
+    assert "would count twice with" in run(pharos, "import", tmp_path, f"--url={url(server)}", "--distinct-label=replica", f"--until={hour(3)}").stderr
     check(server, 40)
     assert set(graph(server, "count_over_time(load[5m])", 20.5, 40, FIVE_MINUTES)) == {5}
     assert graph(server, "rate(seconds_total[1h])", 13, 19) == pytest.approx([1] * 7, abs=0.02)

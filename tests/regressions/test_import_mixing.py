@@ -12,6 +12,7 @@ from servers import Server, eventually
 from test_import_series import BEGIN, REPLICAS, counter, minutes, report, stored, write_hours
 from thanos_blocks import write_block
 
+SITES = "--distinct-label=site"
 SPAN = (BEGIN, BEGIN + 2 * HOUR)
 FIRST = counter(minutes(0, 120))
 SECOND = counter(minutes(0, 120, 30))
@@ -49,11 +50,11 @@ def test_a_label_that_a_target_exposes_names_no_replica(server, pharos, tmp_path
     for site, (content, labels) in exposed.items():
         write_block(tmp_path, content, SPAN, {"site": site, **labels}, resolution)
     write_hours(tmp_path, {"up": FIRST}, site="pair", replica="b")
-    code, result = report(pharos, server, tmp_path, REPLICAS)
+    code, result = report(pharos, server, tmp_path, REPLICAS, SITES)
     assert (code, len(result["refused"])) == (1, 14)
     assert all('replica="db' in refusal["series"] and "--replica-label='replica=~" in refusal["reason"] for refusal in result["refused"])
 
-    code, result = report(pharos, server, tmp_path, f"{REPLICAS}=~a|b")
+    code, result = report(pharos, server, tmp_path, f"{REPLICAS}=~a|b", SITES)
     assert (code, result["series"]["duplicate"]) == (0, 1)
     for selector, count in [('lag{replica=~"db."}', 10), ('lag{replica=""}', 0), ('job:lag:max{replica=~"db."}', 2), ('up{replica=""}', 4)]:
         assert total(server, f"count_over_time({selector}[2h])", SPAN[1]) == 120 * count, selector
@@ -63,7 +64,7 @@ def test_series_of_one_scrape_are_no_replicas_but_those_of_two_rule_evaluators_a
     pair = {"up replica=a": FIRST, "up replica=b": SECOND, "job:load:sum replica=a": FIRST, "job:load:sum replica=b": OTHER}
     write_hours(tmp_path, pair | {"load replica=a": FIRST, "load replica=b": OTHER}, site="one")
     write_hours(tmp_path, {"job:lag:max replica=db1": FIRST, "job:lag:max replica=db2": OTHER}, site="two")
-    code, result = report(pharos, server, tmp_path, REPLICAS)
+    code, result = report(pharos, server, tmp_path, REPLICAS, SITES)
     names = [("load", "a"), ("load", "b"), ("job:lag:max", "db1"), ("job:lag:max", "db2")]
     assert (code, refused(result)) == (1, {f'{{__name__="{name}", replica="{value}"}}' for name, value in names})
     assert stored(server, "job:load:sum") == {"job:load:sum site=one": FIRST}
@@ -158,7 +159,7 @@ def test_each_short_block_is_compared_with_the_long_block_of_another_source(serv
     write_hours(tmp_path, {"load site=x": late}, 0, 4, site="eu")
     for first in (0, 2):
         write_hours(tmp_path, {"load site=x": counter(minutes(0, 240, 30), 500)}, first, first + 2, site="us")
-    code, result = report(pharos, server, tmp_path)
+    code, result = report(pharos, server, tmp_path, SITES)
     assert stored(server, "load") == {"load site=x": counter(minutes(0, 120, 30), 500) + late}
     assert (code, len(result["refused"])) == (1, 1)
 

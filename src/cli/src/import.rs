@@ -74,6 +74,9 @@ pub(crate) fn command() -> Command {
         .arg(Arg::new("replica-label").long("replica-label").value_name("NAME").value_parser(ReplicaLabel::parse).action(ArgAction::Append).help(
             "Label of blocks or of series in which replicas differ. It is removed, each series is taken from one replica, and the others fill its holes. With NAME=~REGEX, series lose only these values, and keep the others. May be repeated.",
         ))
+        .arg(Arg::new("distinct-label").long("distinct-label").value_name("NAME").action(ArgAction::Append).help(
+            "External label in which shards or sites with different targets differ. It is kept, and the blocks of all its values are imported. May be repeated.",
+        ))
         .arg(
             Arg::new("dry-run")
                 .long("dry-run")
@@ -120,10 +123,13 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Vec::from_iter(replica_labels.iter().map(|label| label.name.as_str())).join(" or ")
     );
 
-    for name in plan.possible_replica_labels() {
-        eprint_line(format_args!(
-            "warning: blocks of the same time differ only in the external label {name}. If they are replicas with the same targets, sums will count each of them: pass --replica-label={name}"
-        ));
+    let distinct: Vec<String> = matches.get_many("distinct-label").into_iter().flatten().cloned().collect();
+    let unclear = Vec::from_iter(plan.possible_replica_labels(&distinct));
+    if !unclear.is_empty() {
+        let reason = preflight::describe_unclear_labels(&unclear);
+        // A dry run goes on, because its list shows the labels.
+        ensure!(matches.get_flag("dry-run"), "nothing was sent, because {reason}");
+        eprint_line(format_args!("warning: the import would be refused, because {reason}"));
     }
 
     let newest_ms = plan.blocks.iter().map(|planned| planned.selected.end_ms - 1).max().unwrap_or(TimestampMs::MIN);

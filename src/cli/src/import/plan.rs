@@ -1,6 +1,6 @@
 //! Plans an import from the metadata of its blocks. It reads no file and contacts no server.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use pharos_model::duration::format_ms;
 use pharos_model::{BlockSpan, LabelSet, TimestampMs};
@@ -149,19 +149,22 @@ impl Plan {
         resolutions_ms().filter_map(flag).collect()
     }
 
-    /// Returns the labels that are the only difference between blocks of the same time.
-    pub(super) fn possible_replica_labels(&self) -> BTreeSet<&str> {
-        let mut names = BTreeSet::new();
-        let mut seen: BTreeMap<(&str, LabelSet), Spans> = BTreeMap::new();
+    /// Returns the labels that may name replicas: blocks of the same time differ in their values, and in none of the
+    /// `distinct` ones. Blocks that have a declared replica label are exempt.
+    pub(super) fn possible_replica_labels(&self, distinct: &[String]) -> BTreeSet<&str> {
         let undeclared = self.blocks.iter().filter(|planned| planned.replica.is_empty());
-        for labels in BTreeSet::from_iter(undeclared.map(|planned| &planned.labels)) {
-            let times = self.times(labels, i64::MAX);
-            for label in labels.iter() {
-                let others = seen.entry((label.name, labels.without(label.name))).or_default();
-                if !times.within(others).is_empty() {
-                    names.insert(label.name);
+        let label_sets = BTreeSet::from_iter(undeclared.map(|planned| &planned.labels));
+        let sources = Vec::from_iter(label_sets.into_iter().map(|labels| (labels, self.times(labels, i64::MAX))));
+
+        let mut names = BTreeSet::new();
+        for (at, &(ours, ref our_times)) in sources.iter().enumerate() {
+            for (theirs, their_times) in &sources[..at] {
+                let differing = differing_values(ours, theirs);
+                if !differing.iter().any(|name| distinct.iter().any(|it| it.as_str() == *name))
+                    && !our_times.within(their_times).is_empty()
+                {
+                    names.extend(differing);
                 }
-                *others = others.with(&times);
             }
         }
         names
@@ -173,6 +176,14 @@ pub(super) fn retention_flag(resolution_ms: i64) -> String {
         0 => "--storage.tsdb.retention.time".to_owned(),
         _ => format!("--storage.retention.resolution-{}", format_ms(resolution_ms)),
     }
+}
+
+/// Returns the labels whose values differ, or none if the sets have different names, as a Ruler and a Prometheus do.
+fn differing_values<'a>(ours: &'a LabelSet, theirs: &LabelSet) -> Vec<&'a str> {
+    if !ours.iter().map(|label| label.name).eq(theirs.iter().map(|label| label.name)) {
+        return Vec::new();
+    }
+    ours.iter().filter(|label| theirs.get(label.name) != Some(label.value)).map(|label| label.name).collect()
 }
 
 fn resolutions_ms() -> impl Iterator<Item = i64> {

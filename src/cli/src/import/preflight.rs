@@ -30,6 +30,20 @@ pub(super) async fn has_replica_label(plan: &Plan, source: &BlockSource) -> bool
     false
 }
 
+/// Says what the user has to declare about labels that may name replicas.
+pub(super) fn describe_unclear_labels(names: &[&str]) -> String {
+    let advice = |name: &&str| {
+        format!(
+            "  --replica-label={name} for servers with the same targets, or --distinct-label={name} for shards or sites"
+        )
+    };
+    format!(
+        "blocks of the same time may be replicas, which sums would count twice. Say what each external label in which \
+         they differ is:\n{}",
+        Vec::from_iter(names.iter().map(advice)).join("\n")
+    )
+}
+
 pub(super) async fn warn_of_retention(plan: &Plan, destination: &Destination) -> Result<(), ClientError> {
     let Some(first) = plan.blocks.first() else { return Ok(()) };
     let state = destination.state(&first.block.meta.ulid, 0).await?;

@@ -10,7 +10,7 @@ import time
 
 import pytest
 from mocks import CLAIM, STATIC_KEYS, ListedStore, Response, environment, mock_fixture  # noqa: F401
-from nodes import start_with, unshipped_seconds
+from nodes import cluster, start_with, store_of, unshipped_seconds, wipe
 from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, compressed, metric, minutes, now, output, push_document, run, series, total, url, write
 from servers import WRITE_HEADERS, eventually
 from terminal import PROMPT, check_guards, start_on_terminal
@@ -607,3 +607,29 @@ def test_stray_files_do_not_stop_a_verification_a_copy_or_a_restore(group, pharo
     output(pharos, "backup", "verify", copy)
     assert not [key for key in contents(copy) if ".partial" in key.name or ".bak" in key.name]
     assert count(start(store, restore_from(store)).ready()) == 5
+
+
+def test_the_gossip_secret_restores_the_pushed_configuration_also_after_a_rotation(group, pharos):
+    """The release left the document out of the backup."""
+    old, new, secret = (group.folder / name for name in ["old", "new", "secret"])
+    old.write_text("a" * 32)
+    new.write_text("b" * 32)
+    shutil.copy(old, secret)
+    (server,) = cluster(group, pharos, 1, ONE_PARTITION, f"--cluster.gossip-secret-file={secret}")
+    store = store_of(group)
+    config = "global: {scrape_interval: 7s}"
+    push_document(server, "prometheus.yml", config)
+    eventually("it is backed up", lambda: any('"encrypted"' in file.read_text() for file in store.glob("state/*.jsonl")), 30)
+
+    def decrypts(file):
+        return run(pharos, "backup", "verify", store, "--accept-doubts", f"--gossip-secret-file={file}").returncode == 0
+
+    eventually("only the old secret decrypts it", lambda: decrypts(old) and not decrypts(new), 30)
+    secret.write_text(f"{new.read_text()}\n{old.read_text()}")
+    eventually("only the new secret decrypts it", lambda: decrypts(new) and not decrypts(old), 30)
+
+    flags = [restore_from(store), "--object-store.restore-force"]
+    wipe(server)
+    assert "--cluster.gossip-secret-file" in refusal(start_with(server, *flags, f"--cluster.gossip-secret-file={old}"))
+    start_with(server, f"--cluster.gossip-secret-file={new}").ready()
+    assert server.data("/api/v1/config/documents/prometheus.yml")["content"] == config

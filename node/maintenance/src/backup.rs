@@ -17,7 +17,7 @@ use pharos_storage::restore::StateObjects;
 
 use crate::liveness;
 use crate::restore_error::RestoreError;
-use crate::state_backup::{SavedState, StateKeys};
+use crate::state_backup::{KeyFiles, SavedState, StateKeys};
 
 /// Maximum number of times that a part of the store is read. A running cluster may replace objects in the meantime, which
 /// looks like a hole.
@@ -29,8 +29,8 @@ pub struct Rehearsal<'a> {
     pub bucket: &'a Bucket,
     /// Whether all data files are read.
     pub is_deep: bool,
-    /// The file with the keys to try on the encrypted documents.
-    pub key_file: Option<&'a Path>,
+    /// The files with the keys to try on the encrypted documents.
+    pub key_files: KeyFiles<'a>,
     pub files: Arc<dyn FileSystem>,
     /// A directory that only this rehearsal uses. It needs space for one partition's heads, and is removed afterwards.
     pub scratch: &'a Path,
@@ -109,11 +109,13 @@ impl Rehearsal<'_> {
             notes.extend(
                 state.left_out().iter().map(|name| format!("{name} is not backed up, because the nodes have no key")),
             );
-            match state.undecryptable(&StateKeys::read(self.key_file)?) {
-                Some(name) if self.key_file.is_some() => {
+            match state.undecryptable(&StateKeys::read(self.key_files)?) {
+                Some(name) if self.key_files.is_given() => {
                     holes.push(Hole::new(HoleKind::State, format!("none of the keys decrypts the backup of {name}")));
                 }
-                Some(name) => notes.push(format!("a restore needs the key that encrypts the backup of {name}")),
+                Some(name) => notes.push(format!(
+                    "a restore needs the key file or the gossip secret that encrypts the backup of {name}"
+                )),
                 None => {}
             }
             Ok(report)

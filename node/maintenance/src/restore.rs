@@ -26,6 +26,7 @@ use crate::adoption::{Adopter, Occasion};
 use crate::backup::Rehearsal;
 use crate::liveness;
 use crate::restore_error::RestoreError;
+use crate::state_backup::KeyFiles;
 
 /// The pause between attempts, and between the checks of a node that waits for another.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -162,7 +163,13 @@ impl Restore<'_> {
         }
 
         let scratch = storage_path.join(SCRATCH_DIR).join("rehearsal");
-        let rehearsal = Rehearsal { bucket, is_deep: false, key_file: None, files: host.files(), scratch: &scratch };
+        let rehearsal = Rehearsal {
+            bucket,
+            is_deep: false,
+            key_files: KeyFiles::default(),
+            files: host.files(),
+            scratch: &scratch,
+        };
         let findings = rehearsal.run().await?.findings;
         // A former leader may have begun to change the store meanwhile.
         self.adopter.ensure_claim(found).await?;

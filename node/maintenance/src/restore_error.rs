@@ -30,12 +30,15 @@ pub enum RestoreError {
     )]
     Partitions { given: u16, possible: String },
     #[error(
-        "the backup of {document} is encrypted with a key that is not in --object-store.state-key-file. If the key is \
-         lost, pass an empty file to restore without the encrypted documents"
+        "the backup of {document} is encrypted with a key that this node lacks: pass the old cluster's \
+         --object-store.state-key-file, or if it had none, its --cluster.gossip-secret-file. If that is lost, pass an \
+         empty --object-store.state-key-file to restore without the encrypted documents"
     )]
     MissingKey { document: String },
     #[error("--object-store.state-key-file={path}: {reason}")]
     KeyFile { path: String, reason: String },
+    #[error("the gossip secret in {path}: {reason}")]
+    GossipSecretFile { path: String, reason: String },
     #[error("cannot decode the backup of documents and silences")]
     Decode(#[from] serde_json::Error),
     #[error(

@@ -33,6 +33,8 @@ use tracing::{info, warn};
 use super::census;
 use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
+pub use keys::KeyFiles;
+use keys::KeyId;
 pub(crate) use keys::StateKeys;
 use saved_objects::SavedObjects;
 pub(crate) use saved_state::SavedState;
@@ -52,6 +54,8 @@ struct Contents {
     registry: RegistryStatus,
     eras: usize,
     next_era: Option<NextEra>,
+    /// A backup is written again after a rotation, because the operator is about to discard the old key.
+    key: Option<KeyId>,
 }
 
 #[derive(Clone, Debug)]
@@ -59,6 +63,7 @@ pub struct StateBackup {
     cluster: Arc<RaftNode>,
     clock: Arc<dyn Clock>,
     key_file: Option<PathBuf>,
+    gossip_secret_file: Option<PathBuf>,
     retention_flags: String,
     next_era: watch::Sender<Option<NextEra>>,
     failures: IntCounter,
@@ -73,12 +78,13 @@ impl StateBackup {
         clock: Arc<dyn Clock>,
         registry: &Registry,
     ) -> Result<Self, OpenError> {
-        StateKeys::read(config.state_key_file.as_deref())?;
+        check_key_file(config)?;
 
         Ok(Self {
             cluster,
             clock,
             key_file: config.state_key_file.clone(),
+            gossip_secret_file: KeyFiles::of_node(config).gossip_secret.map(PathBuf::from),
             retention_flags: retention_flags(config),
             next_era: watch::Sender::default(),
             failures: metrics::counter(
@@ -109,7 +115,6 @@ impl StateBackup {
                 let mut is_failing = false;
                 loop {
                     pharos_tick::tick(CHECK_INTERVAL).await;
-                    let current = self.local_contents();
                     // A cluster that had the store for a while has replaced the receipt.
                     let wanted_receipt = Some(bucket.takeovers());
 
@@ -117,7 +122,7 @@ impl StateBackup {
                         saved = None;
                         self.next_era.send_replace(None);
                         self.left_out.set(0);
-                    } else if saved != Some(current) || receipt != wanted_receipt {
+                    } else if saved != Some(self.local_contents()) || receipt != wanted_receipt {
                         match self.back_up(&bucket, saved.is_none()).await {
                             Ok(contents) => {
                                 registry.send_replace(contents.registry);
@@ -152,19 +157,28 @@ impl StateBackup {
             registry: meta.registry_status(),
             eras: topology.eras.len(),
             next_era: topology.next_era.clone(),
+            // The backup that follows reports an unusable file.
+            key: self.keys().ok().and_then(|keys| keys.first_id()),
         }
+    }
+
+    /// The files are read each time, so that keys can be rotated without a restart.
+    fn keys(&self) -> Result<StateKeys, RestoreError> {
+        StateKeys::read(KeyFiles {
+            state_key: self.key_file.as_deref(),
+            gossip_secret: self.gossip_secret_file.as_deref(),
+        })
     }
 
     /// Writes one backup to an empty store, for a snapshot.
     pub(crate) async fn write_to(&self, target: &Bucket) -> Result<(), RestoreError> {
-        let (state, _) = self.capture(&StateKeys::read(self.key_file.as_deref())?).await?;
+        let (state, _) = self.capture(&self.keys()?).await?;
         Ok(StateObjects::list(target).await?.add(&state.encode()).await?)
     }
 
     /// Writes one backup. `is_first` says whether it is the first of this leadership.
     async fn back_up(&self, bucket: &Bucket, is_first: bool) -> Result<Contents, RestoreError> {
-        // The file is read each time, so that keys can be rotated without a restart.
-        let keys = StateKeys::read(self.key_file.as_deref())?;
+        let keys = self.keys()?;
         let objects = StateObjects::list(bucket).await?;
 
         // If the nodes were started from old copies of their disks, or the cluster was recovered from a node that
@@ -233,6 +247,7 @@ impl StateBackup {
             registry,
             eras,
             next_era,
+            key: keys.first_id(),
         };
         Ok((state.with_tenants(&tenants, keys)?, contents))
     }
@@ -274,6 +289,6 @@ fn retention_flags(config: &NodeConfig) -> String {
 
 /// Fails if a starting node could not read `--object-store.state-key-file`.
 pub fn check_key_file(config: &NodeConfig) -> Result<(), OpenError> {
-    StateKeys::read(config.state_key_file.as_deref())?;
+    StateKeys::read(KeyFiles { state_key: config.state_key_file.as_deref(), gossip_secret: None })?;
     Ok(())
 }

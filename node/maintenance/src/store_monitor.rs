@@ -38,7 +38,7 @@ use crate::adoption::Adopter;
 use crate::liveness;
 use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
-use crate::state_backup::StateKeys;
+use crate::state_backup::{KeyFiles, StateKeys};
 
 /// The default store, below the storage path.
 const OBJECTS_DIR: &str = "objects";
@@ -118,7 +118,7 @@ impl StoreMonitor {
             monitor.store.set_defers_cleanup(is_existing && monitor.counter.is_some());
 
             if config.catches_up(&monitor.cluster.cluster().id) {
-                let keys = StateKeys::read(config.state_key_file.as_deref())?;
+                let keys = StateKeys::read(KeyFiles::of_node(config))?;
                 Box::pin(monitor.catch_up(&keys, phase)).await?;
             }
 

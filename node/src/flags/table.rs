@@ -297,7 +297,7 @@ pub(super) const FLAGS: &[Flag] = &[
         STATE_KEY_FILE,
         "FILE",
         "",
-        "File with keys that encrypt the backup of prometheus.yml and alertmanager.yml in the object store: 64 hexadecimal digits per line, of which the first line encrypts. Without it, these documents are not backed up.",
+        "File with keys that encrypt the backup of prometheus.yml and alertmanager.yml in the object store: 64 hexadecimal digits per line, of which the first line encrypts. Without it, the key is derived from --cluster.gossip-secret-file. With neither, these documents are not backed up.",
     ),
     text(
         SHIP_INTERVAL,

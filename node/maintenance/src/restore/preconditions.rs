@@ -6,7 +6,7 @@ use pharos_storage::object::Bucket;
 use pharos_storage::restore::{StateObjects, possible_partition_counts, stored_tenants};
 
 use crate::restore_error::RestoreError;
-use crate::state_backup::{SavedState, StateKeys};
+use crate::state_backup::{KeyFiles, SavedState, StateKeys};
 
 /// Maximum number of partition counts that an error suggests.
 const SUGGESTIONS_MAX: usize = 5;
@@ -17,7 +17,7 @@ pub(super) async fn check(
     partitions: u16,
     bucket: &Bucket,
 ) -> Result<(SavedState, StateKeys), RestoreError> {
-    let keys = StateKeys::read(config.state_key_file.as_deref())?;
+    let keys = StateKeys::read(KeyFiles::of_node(config))?;
     let Some(saved) = SavedState::newest(&StateObjects::list(bucket).await?).await? else {
         if bucket.read_claim().await?.is_none() && stored_tenants(bucket).await?.is_empty() {
             return Err(RestoreError::Empty);
@@ -41,8 +41,7 @@ pub(super) async fn check(
     }
 
     check_partitions(partitions, &[saved.partitions])?;
-    // An empty key file says that the operator has given up on the encrypted documents.
-    if let Some(document) = saved.undecryptable(&keys).filter(|_| config.state_key_file.is_none() || !keys.is_empty()) {
+    if let Some(document) = saved.undecryptable(&keys).filter(|_| !keys.has_empty_key_file) {
         return Err(RestoreError::MissingKey { document });
     }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::{Arg, ArgMatches, Command};
+use pharos_maintenance::state_backup::KeyFiles;
 use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
 use pharos_storage::backup::{CopyProgress, Findings, Inventory, copy};
@@ -98,7 +99,7 @@ async fn verify(target: &Bucket) -> anyhow::Result<Findings> {
     let began = Instant::now();
     loop {
         let is_last = began.elapsed() >= RECEIPTS_WAIT_MAX;
-        let findings = rehearse(target, false, None).await?.findings;
+        let findings = rehearse(target, false, KeyFiles::default()).await?.findings;
         if findings.holes.is_empty() || is_last || Inventory::read(target).await?.is_some() {
             return Ok(findings);
         }

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, ensure};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_maintenance::backup::Report;
+use pharos_maintenance::state_backup::KeyFiles;
 use pharos_storage::backup::Findings;
 use serde_json::{Value, json};
 
@@ -34,6 +35,13 @@ pub(super) fn command() -> Command {
                 .value_parser(value_parser!(PathBuf))
                 .help("Also check that the keys in this file decrypt the documents."),
         )
+        .arg(
+            Arg::new("gossip-secret-file")
+                .long("gossip-secret-file")
+                .value_name("FILE")
+                .value_parser(value_parser!(PathBuf))
+                .help("The same for the gossip secret of a cluster that has no key file."),
+        )
         .after_help(
             "The store may be in use. The command needs memory, and space in the temporary directory, for the heads of one partition.\n\n\
              Exit codes: 0 a restore would be complete; 1 data is or may be missing, or the store cannot be read; 2 invalid usage.",
@@ -53,9 +61,10 @@ pub(super) fn is_complete(findings: &Findings, matches: &ArgMatches) -> bool {
 pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let store = matches.get_one::<String>("STORE").expect("clap requires the store");
     let bucket = Location::existing(store).and_then(|at| at.open()).with_context(|| format!("open {store}"))?;
-    let key_file = matches.get_one::<PathBuf>("state-key-file").map(PathBuf::as_path);
+    let file = |flag: &str| matches.get_one::<PathBuf>(flag).map(PathBuf::as_path);
+    let key_files = KeyFiles { state_key: file("state-key-file"), gossip_secret: file("gossip-secret-file") };
     let report =
-        rehearse(&bucket, matches.get_flag("deep"), key_file).await.with_context(|| format!("read {store}"))?;
+        rehearse(&bucket, matches.get_flag("deep"), key_files).await.with_context(|| format!("read {store}"))?;
     let Report { cluster, findings, .. } = &report;
     let is_empty = cluster.is_none() && findings.tenants.is_empty() && findings.holes.is_empty();
     ensure!(!is_empty, "{store} is empty: no cluster has written there");

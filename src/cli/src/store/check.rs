@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use clap::ArgMatches;
 use futures::{StreamExt, TryStreamExt, stream};
+use pharos_maintenance::state_backup::KeyFiles;
 use pharos_model::{TimeRange, TimestampMs};
 use pharos_storage::backup::{Hole, HoleKind};
 use pharos_storage::inspect::{CheckDepth, Finding, FindingKind, check_file};
@@ -76,7 +77,7 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
 /// Returns the selected holes that a restore would stop at, except for lost data files and manifests, which the check
 /// finds by itself.
 async fn other_holes(opened: &OpenedStore) -> anyhow::Result<Vec<Hole>> {
-    let mut holes = rehearse(&opened.bucket, false, None).await?.findings.holes;
+    let mut holes = rehearse(&opened.bucket, false, KeyFiles::default()).await?.findings.holes;
     let is_unreadable = |hole: &Hole| {
         let mut unreadable = opened.contents.unreadable.iter();
         unreadable.any(|lost| hole.tenant.as_ref() == Some(&lost.tenant) && hole.partition == Some(lost.partition.0))

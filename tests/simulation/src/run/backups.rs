@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pharos_fs::sim::Sim;
 use pharos_maintenance::backup::{Rehearsal, Report};
+use pharos_maintenance::state_backup::KeyFiles;
 use pharos_model::Clock;
 use pharos_model::causes::with_causes;
 use pharos_replica::host::Host;
@@ -181,7 +182,8 @@ impl Run {
     async fn verify(&self, url: &str) -> Result<Report, Violation> {
         let bucket = &self.operators_bucket(url);
         let files = SimHost::new(&self.cluster.world, &Sim::new()).files();
-        let rehearsal = Rehearsal { bucket, is_deep: false, key_file: None, files, scratch: Path::new("/scratch") };
+        let rehearsal =
+            Rehearsal { bucket, is_deep: false, key_files: KeyFiles::default(), files, scratch: Path::new("/scratch") };
         within("a rehearsal", rehearsal.run()).await?.map_err(|error| with_causes(&error))
     }
 

@@ -49,11 +49,11 @@ mod tests {
     #[test]
     fn a_new_protocol_version_has_a_new_version_number_and_upgrade_notes() {
         assert_eq!(VERSIONS.last(), Some(&(VERSION, PROTOCOL)), "a new protocol version needs a new version number");
-        let notes = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/manual/upgrade.md")).unwrap();
+        let notes = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../CHANGELOG.md")).unwrap();
         for (at, (version, protocol)) in VERSIONS.into_iter().enumerate() {
             assert!(VERSIONS[..at].iter().all(|(earlier, _)| *earlier != version), "{version} is listed twice");
-            let row = format!("| [{version}](#release-{}) | {protocol} |", version.replace('.', ""));
-            assert!(notes.contains(&row), "the upgrade page lacks the row {row}");
+            let heading = format!("## {version} (protocol version {protocol}");
+            assert!(notes.contains(&heading), "the changelog lacks the heading {heading})");
         }
     }
 

@@ -78,8 +78,11 @@ fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, A
         ("promql_operators", all(OPERATORS, true).chain(all(EXPERIMENTAL_OPERATORS, experimental)).collect()),
         (
             "rules",
-            all("keep_firing_for query_offset", true)
-                .chain([("concurrent_rule_eval", flags.feature("concurrent-rule-eval"))])
+            all("keep_firing_for query_offset recording_rule_metadata", true)
+                .chain([
+                    ("concurrent_rule_eval", flags.feature("concurrent-rule-eval")),
+                    ("type_and_unit_labels", type_and_unit_labels),
+                ])
                 .collect(),
         ),
         (

@@ -299,8 +299,8 @@ fn fill_disk(dir: &Path) {
 }
 
 fn alerts_on_disk(dir: &Path) -> usize {
-    let (_, records) = super::Journal::open(Arc::new(pharos_fs::Disk), dir).unwrap();
-    records.iter().filter(|record| matches!(record, crate::dispatch::Record::Alert(_))).count()
+    let (_, records) = Journal::open(Arc::new(pharos_fs::Disk), dir).unwrap();
+    records.iter().filter(|record| matches!(record, Record::Alert(_))).count()
 }
 
 #[tokio::test(start_paused = true)]

@@ -159,7 +159,8 @@ mod tests {
 
     #[test]
     fn hashes_have_the_documented_form() {
-        let report: Report = decode(br#"{"revision":1,"replicas":[],"leads":[],"protocol":11,"hashes":{"2":[[64,9]]}}"#).unwrap();
+        let report: Report =
+            decode(br#"{"revision":1,"replicas":[],"leads":[],"protocol":11,"hashes":{"2":[[64,9]]}}"#).unwrap();
         assert_eq!(report.hashes, [(2, vec![HashMark(64, 9)])].into());
         let request = StepRequest::Outvoted { partition: 1, mark: HashMark(64, 9) };
         assert_eq!(encode(&request), r#"{"outvoted":{"partition":1,"mark":[64,9]}}"#);

@@ -177,6 +177,8 @@ tests:
       - {series: 'pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos", instance="a"}', values: '88200x60'}
       - {series: 'pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos", instance="b"}', values: '9000000x60'}
       - {series: 'pharos_rpc_certificate_authority_expiry_timestamp_seconds{job="pharos", instance="b"}', values: '174600x60'}
+      - {series: 'pharos_http_certificate_expiry_timestamp_seconds{job="pharos", instance="a"}', values: '261000x60'}
+      - {series: 'pharos_http_certificate_expiry_timestamp_seconds{job="pharos", instance="b"}', values: '9000000x60'}
     alert_rule_test:
       - eval_time: 30m
         alertname: PharosCertificateExpires
@@ -189,6 +191,24 @@ tests:
             exp_annotations:
               summary: "The cluster TLS certificate of b, or its authority, expires in 2d 0h 0m 0s."
               runbook_url: /runbooks#pharoscertificateexpires
+          - exp_labels: {certificate: "web", instance: "a", job: "pharos", severity: "critical"}
+            exp_annotations:
+              summary: "The web TLS certificate of a, or its authority, expires in 3d 0h 0m 0s."
+              runbook_url: /runbooks#pharoscertificateexpires
+  - name: PharosIdentityExpires
+    interval: 1m
+    input_series:
+      - {series: 'pharos_auth_identity_expiry_timestamp_seconds{job="pharos", instance="a", identity="soon"}', values: '86400x60'}
+      - {series: 'pharos_auth_identity_expiry_timestamp_seconds{job="pharos", instance="b", identity="soon"}', values: '86400x60'}
+      - {series: 'pharos_auth_identity_expiry_timestamp_seconds{job="pharos", instance="a", identity="late"}', values: '9000000x60'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: PharosIdentityExpires
+        exp_alerts:
+          - exp_labels: {identity: "soon", job: "pharos", severity: "warning"}
+            exp_annotations:
+              summary: "The identity soon of auth.yml is valid only until 1970-01-02 00:00:00 +0000 UTC."
+              runbook_url: /runbooks#pharosidentityexpires
   - name: PharosCertificateReloadFailed
     interval: 1m
     input_series:
@@ -452,6 +472,8 @@ tests:
       - {series: 'pharos_tenant_refused_samples_total{job="pharos", instance="a", tenant="t", reason="too_old"}', values: '0+1x600'}
       - {series: 'pharos_tenant_refused_requests_total{job="pharos", instance="a", tenant="u", reason="rate_limit"}', values: '0+1x600'}
       - {series: 'pharos_tenant_refused_requests_total{job="pharos", instance="a", tenant="u", reason="retry_later"}', values: '0+1x600'}
+      - {series: 'pharos_tenant_refused_requests_total{job="pharos", instance="a", tenant="u", reason="expired_identity"}', values: '0+1x600'}
+      - {series: 'pharos_auth_refused_pushes_total{job="pharos", instance="a", tenant="u", reason="expired_identity", identity="i"}', values: '0+1x600'}
     alert_rule_test:
       - eval_time: 45m
         alertname: PharosWritesRefused
@@ -464,6 +486,11 @@ tests:
           - exp_labels: {instance: "a", tenant: "u", reason: "rate_limit", severity: "warning"}
             exp_annotations:
               summary: "a is rejecting pushed samples of tenant u: rate_limit."
+              description: /tenants names the client and an example series.
+              runbook_url: /runbooks#pharoswritesrefused
+          - exp_labels: {identity: "i", instance: "a", tenant: "u", reason: "expired_identity", severity: "warning"}
+            exp_annotations:
+              summary: "a is rejecting pushed samples of tenant u from i: expired_identity."
               description: /tenants names the client and an example series.
               runbook_url: /runbooks#pharoswritesrefused
   - name: PharosTenantNearLimit

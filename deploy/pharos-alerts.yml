@@ -94,11 +94,18 @@ groups:
           (
             pharos_rpc_certificate_authority_expiry_timestamp_seconds{job="pharos"} < pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos"}
             or pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos"}
+            or label_replace(pharos_http_certificate_expiry_timestamp_seconds{job="pharos"}, "certificate", "web", "", "")
           ) - time() < 7 * 86400
         labels: {severity: critical}
         annotations:
-          summary: "The cluster TLS certificate of {{ $labels.instance }}, or its authority, expires in {{ $value | humanizeDuration }}."
+          summary: "The {{ if $labels.certificate }}web{{ else }}cluster{{ end }} TLS certificate of {{ $labels.instance }}, or its authority, expires in {{ $value | humanizeDuration }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharoscertificateexpires"
+      - alert: PharosIdentityExpires
+        expr: min by (job, identity) (pharos_auth_identity_expiry_timestamp_seconds{job="pharos"}) < time() + 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The identity {{ $labels.identity }} of auth.yml is valid only until {{ $value | humanizeTimestamp }}."
+          runbook_url: "{{ $externalURL }}/runbooks#pharosidentityexpires"
       - alert: PharosCertificateReloadFailed
         expr: pharos_rpc_certificates_last_reload_successful{job="pharos"} == 0
         for: 5m
@@ -231,11 +238,12 @@ groups:
       - alert: PharosWritesRefused
         expr: |
           sum by (instance, tenant, reason) (rate(pharos_tenant_refused_samples_total{job="pharos"}[5m])) > 0
-          or sum by (instance, tenant, reason) (rate(pharos_tenant_refused_requests_total{job="pharos", reason!="retry_later"}[5m])) > 0
+          or sum by (instance, tenant, reason) (rate(pharos_tenant_refused_requests_total{job="pharos", reason!~"retry_later|expired_identity|not_allowed"}[5m])) > 0
+          or sum by (instance, tenant, reason, identity) (rate(pharos_auth_refused_pushes_total{job="pharos"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is rejecting pushed samples of tenant {{ $labels.tenant }}: {{ $labels.reason }}."
+          summary: "{{ $labels.instance }} is rejecting pushed samples of tenant {{ $labels.tenant }}{{ with $labels.identity }} from {{ . }}{{ end }}: {{ $labels.reason }}."
           description: "{{ $externalURL }}/tenants names the client and an example series."
           runbook_url: "{{ $externalURL }}/runbooks#pharoswritesrefused"
       - alert: PharosTenantNearLimit

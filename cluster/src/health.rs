@@ -70,6 +70,8 @@ pub struct NodeHealth {
 /// A part of the application that reports its problems in words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProblemSource {
+    /// The certificate for other nodes, or its authority, is overdue for renewal.
+    ClusterCertificates,
     /// Requests that are shed.
     Overload,
     /// Scrapes that fail because of the node itself.
@@ -78,15 +80,19 @@ pub enum ProblemSource {
     Senders,
     /// Background work on stored data that cannot proceed.
     StalledWork,
+    /// The certificate of the HTTP server is overdue for renewal.
+    WebCertificate,
 }
 
 impl NodeHealth {
     /// Replaces the problems of one source.
     pub(crate) fn set_problems(&mut self, source: ProblemSource, problems: Vec<String>) {
         let key = match source {
+            ProblemSource::ClusterCertificates => "cluster_certificates",
             ProblemSource::Overload => "overload",
             ProblemSource::Scrapes => "scrapes",
             ProblemSource::Senders => "senders",
+            ProblemSource::WebCertificate => "web_certificate",
             ProblemSource::StalledWork => {
                 self.stalled_work = problems;
                 return;

@@ -80,6 +80,9 @@ pub struct ClusterStatus {
     /// node fills it in.
     #[serde(default)]
     pub input_problems: Vec<String>,
+    /// The identities of `auth.yml` that have expired or soon will. The application fills them in.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub auth_problems: Vec<String>,
     /// The recorded series that a repair has left wrong. The node fills it in.
     #[serde(default)]
     pub recording_problems: Vec<String>,
@@ -272,6 +275,7 @@ impl ClusterStatus {
             recommended_partitions: recommended_partitions(planned.into(), topology.active().count()),
             retention_problems: Vec::new(),
             input_problems: Vec::new(),
+            auth_problems: Vec::new(),
             recording_problems: Vec::new(),
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use pharos_cluster::controller::{ControllerLimits, NodeReport, Observed};
+use pharos_cluster::health::ProblemSource;
 use pharos_cluster::member::Member;
 use pharos_cluster::meta::MetaClient;
 use pharos_cluster::node::{PartitionRestart, RestartError};
@@ -80,6 +81,11 @@ impl Node {
         let nodes = BTreeMap::from([(self.cluster.node_id(), own)]);
         let observed = Observed { meta: self.cluster.meta_group().report(), partitions, nodes, ..Observed::default() };
         ClusterStatus::of(&topology, &observed, &ControllerLimits::default())
+    }
+
+    /// Replaces what the status says about this node's web certificate, which is the predicate of a sentence.
+    pub fn set_web_certificate_problem(&self, problem: Option<String>) {
+        self.cluster.set_problems(ProblemSource::WebCertificate, Vec::from_iter(problem));
     }
 
     /// See [`Member::request_stop`]. A standalone node needs no lease.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_model::TimestampMs;
+use pharos_model::time::rfc3339;
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 
@@ -45,6 +46,8 @@ pub struct CertificateState {
     pub reloads: u64,
     /// Why the node could not connect to others if it started with these files.
     pub error: Option<String>,
+    /// The results of [`expiry_problem`] for the certificate in use and for its authorities.
+    pub expiring: Vec<String>,
 }
 
 struct LoadedFiles {
@@ -111,6 +114,7 @@ impl Shared {
         }
 
         self.show_expiry(&mut seen);
+        files.state.lock().expiring = self.expiry_problems();
     }
 
     async fn reload(&self, files: &Files, seen: &mut LoadedFiles) -> Result<(), String> {
@@ -127,9 +131,18 @@ impl Shared {
         Ok(())
     }
 
+    fn expiry_problems(&self) -> Vec<String> {
+        let now_ms = self.clock.now_ms();
+        let periods = [
+            ("a cluster certificate (--cluster.tls-cert-file)", self.guard.validity()),
+            ("a certificate authority (--cluster.tls-ca-file)", self.guard.authority_validity()),
+        ];
+        periods.into_iter().filter_map(|(what, validity)| expiry_problem(what, validity?, now_ms)).collect()
+    }
+
     fn show_expiry(&self, seen: &mut LoadedFiles) {
-        if let Some(expiry_ms) = self.guard.authority_expiry_ms() {
-            self.metrics.authority_expiry.with_label_values::<&str>(&[]).set(expiry_ms / 1000);
+        if let Some(authority) = self.guard.authority_validity() {
+            self.metrics.authority_expiry.with_label_values::<&str>(&[]).set(authority.until_ms / 1000);
         }
 
         let Some(validity) = self.guard.validity() else { return };
@@ -151,6 +164,13 @@ impl Shared {
             }
         }
     }
+}
+
+/// Returns the problem of a node whose certificate is overdue for renewal, as the predicate of a sentence.
+pub fn expiry_problem(what: &str, validity: Validity, now_ms: TimestampMs) -> Option<String> {
+    expires_soon(validity, now_ms)?;
+    let verb = if validity.until_ms < now_ms { "expired" } else { "expires" };
+    Some(format!("has {what} that {verb} at {}", rfc3339(validity.until_ms)))
 }
 
 /// Returns the remaining lifetime of a certificate that is overdue for renewal, or `None` if it is not.
@@ -175,5 +195,13 @@ mod tests {
         let short = Validity { from_ms: 0, until_ms: 10 * DAY_MS };
         assert_eq!(expires_soon(short, 7 * DAY_MS), None, "it is renewed when a third is left");
         assert_eq!(expires_soon(short, 8 * DAY_MS), days(2));
+    }
+
+    #[test]
+    fn an_overdue_certificate_is_a_problem_before_and_after_its_expiry() {
+        let problem = |now_ms| expiry_problem("one", Validity { from_ms: 0, until_ms: 10_000 }, now_ms);
+        assert_eq!(problem(7_000), None);
+        assert_eq!(problem(9_000), Some(format!("has one that expires at {}", rfc3339(10_000))));
+        assert_eq!(problem(11_000), Some(format!("has one that expired at {}", rfc3339(10_000))));
     }
 }

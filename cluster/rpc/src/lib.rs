@@ -60,7 +60,7 @@ use rate_limiter::RateLimiter;
 use tls::{ConnectionSecurity, Security, TlsError, TlsOptions};
 use transport::Transport;
 
-pub use certificates::{CertificateState, ReadTls};
+pub use certificates::{CertificateState, ReadTls, expiry_problem};
 pub use probe::ProbeError;
 
 /// The configuration and dependencies of a network.

@@ -14,7 +14,6 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use pharos_model::TimestampMs;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
@@ -24,7 +23,7 @@ use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::transport::{Io, host_of, is_loopback};
-pub(super) use validity::Validity;
+pub use validity::Validity;
 
 /// The contents of three PEM files: the node's certificate chain, its private key and the trusted CA certificates.
 #[derive(Clone, PartialEq, Eq)]
@@ -82,7 +81,7 @@ pub(super) enum ConnectionSecurity {
 
 pub(super) struct Configs {
     validity: Option<Validity>,
-    authority_expiry_ms: Option<TimestampMs>,
+    authority_validity: Option<Validity>,
     chain: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
     client: Arc<ClientConfig>,
@@ -124,9 +123,9 @@ impl ConnectionSecurity {
         configs.read().verify(address)
     }
 
-    pub(super) fn authority_expiry_ms(&self) -> Option<TimestampMs> {
+    pub(super) fn authority_validity(&self) -> Option<Validity> {
         let Self::Mutual(configs) = self else { return None };
-        configs.read().authority_expiry_ms
+        configs.read().authority_validity
     }
 
     /// Returns the validity period of this node's certificate, or `None` if it has none.
@@ -185,7 +184,7 @@ impl Configs {
 
         let mut roots = RootCertStore::empty();
         let authorities = certificates("authority", &options.ca)?;
-        let authority_expiry_ms = validity::authority_expiry_ms(&chain, &authorities);
+        let authority_validity = validity::of_authorities(&chain, &authorities);
         for authority in authorities {
             roots.add(authority).map_err(|error| TlsError::Pem { what: "authority", reason: error.to_string() })?;
         }
@@ -195,7 +194,7 @@ impl Configs {
             validity: chain.first().and_then(validity::validity),
             client: Arc::new(client(&provider, &roots, chain.clone(), key.clone_key())?),
             server: Arc::new(server(&provider, Arc::clone(&roots), chain.clone(), key)?),
-            authority_expiry_ms,
+            authority_validity,
             chain,
             roots,
         })

@@ -1,4 +1,4 @@
-//! Reports certificate files with which this node could not rejoin its cluster.
+//! Reports certificate files with which this node could not rejoin its cluster, and those that are overdue for renewal.
 //!
 //! A node that is locked out already, for example because its certificate has expired, loads any valid files, and its open
 //! connections hide whether they help. After each reload, the node therefore opens a new connection to each member that it
@@ -16,6 +16,7 @@ use pharos_rpc::peers::Peers;
 use super::address_book::AddressBook;
 use super::peer_service::introduction_of;
 use crate::bootstrap::BootstrapFlags;
+use crate::health::ProblemSource;
 use crate::node::RaftNode;
 use crate::quorum::QUORUM_SILENCE_MAX;
 
@@ -42,6 +43,8 @@ impl CertificateCheck {
     /// Updates the health that this node reports.
     pub(super) async fn check(&self) {
         let Some(state) = self.network.certificate_state() else { return };
+        self.node.set_problems(ProblemSource::ClusterCertificates, state.expiring);
+
         let mut error = state.error;
         if error.is_none() && self.accepted.load(Ordering::Relaxed) < state.reloads {
             error = self.failed_connection().await;

@@ -44,6 +44,7 @@ impl ClusterStatus {
         problems.extend(partitions(PartitionState::Degraded, "is degraded", "are degraded"));
         problems.extend(self.zone_problems());
         problems.extend(self.recording_problems.iter().cloned());
+        problems.extend(self.auth_problems.iter().cloned());
         let is_moving = self.partitions.iter().any(|partition| partition.moving.is_some());
         if is_moving || self.left.replicas + self.left.leaders > 0 {
             problems.push("Some replicas or leaders are not yet where they should be.".to_owned());

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 
 use pharos_model::{Matcher, ReadScope, TenantId, TenantScope, TimestampMs};
 use serde::Deserialize;
@@ -65,8 +66,9 @@ pub enum Refusal {
     NoOperatorToken,
     #[error("auth.yml has no identity with these credentials")]
     UnknownCredentials,
-    #[error("the credentials of this identity have expired")]
-    Expired,
+    /// The credentials are authentic, so their identity is known.
+    #[error("the credentials of the identity {} have expired: renew them, or extend their expiry in auth.yml", .0.name)]
+    Expired(Arc<Identity>),
     #[error("the JWT is refused because {0}")]
     InvalidJwt(&'static str),
     #[error("this request needs the role {role} in the tenant {tenant}")]
@@ -98,7 +100,7 @@ pub(super) struct Grant {
 }
 
 /// A person or program, and what it may do.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub name: String,
     pub(super) expires_ms: Option<TimestampMs>,
@@ -133,6 +135,16 @@ impl Identity {
 
     pub(super) fn has_expired(&self, now_ms: TimestampMs) -> bool {
         self.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
+    }
+
+    /// Returns the tenant that sees a refused push of this identity. It is the requested one only if the identity may write
+    /// there, so that nobody can leave text in the refusals of another team.
+    pub fn tenant_of_refused_push(&self, requested: TenantId) -> TenantId {
+        if self.may(Role::Write, &requested) {
+            return requested;
+        }
+        let own = self.grants.iter().filter_map(|grant| Some((grant.role != Role::Write, grant.tenant.as_ref()?)));
+        own.min().map_or_else(TenantId::anonymous, |(_, tenant)| tenant.clone())
     }
 
     /// Checks a request whose header names the tenants `requested`, which are sorted and distinct.
@@ -269,6 +281,16 @@ mod tests {
         let may = |role, name| both.authorize(Requirement::Tenant(role), tenant(name)).is_ok();
         assert!(may(Role::Read, "a") && may(Role::Write, "b"));
         assert!(!may(Role::Read, "b") && !may(Role::Write, "a") && !may(Role::Admin, "a"));
+    }
+
+    #[test]
+    fn a_refused_push_is_shown_only_in_a_tenant_of_its_identity() {
+        let shown = |grants: &[(Role, &str)]| identity(grants).tenant_of_refused_push(tenant("c").unwrap()).to_string();
+        assert_eq!(shown(&[(Role::Write, "b"), (Role::Write, "c")]), "c");
+        assert_eq!(shown(&[(Role::Write, "")]), "c");
+        assert_eq!(shown(&[(Role::Read, "a"), (Role::Write, "b")]), "b");
+        assert_eq!(shown(&[(Role::Read, "a")]), "a");
+        assert_eq!(shown(&[(Role::Operator, "")]), "anonymous");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a node whose copy of the document is invalid accepts only the token of `--auth.operator-token-file`.
 
+mod expiry;
 mod grant_entry;
 mod identity;
 mod oidc;
@@ -22,6 +23,7 @@ use prometheus::Registry;
 use tokio::sync::watch;
 use tracing::{error, info};
 
+use expiry::ExpiryMetric;
 pub use identity::{Access, Identity, Refusal, Requirement, Role};
 use oidc::KeyFetcher;
 pub use oidc::is_jwt;
@@ -83,6 +85,7 @@ pub struct Authenticator {
     operator: Option<(TokenHash, Arc<Identity>)>,
     parsed: ArcSwapOption<Parsed>,
     key_fetcher: KeyFetcher,
+    expiry_metric: ExpiryMetric,
 }
 
 #[derive(Debug)]
@@ -117,6 +120,7 @@ impl Authenticator {
             operator,
             parsed: ArcSwapOption::empty(),
             key_fetcher,
+            expiry_metric: ExpiryMetric::register(registry)?,
         })
     }
 
@@ -135,7 +139,12 @@ impl Authenticator {
         let (version, text) = current.map_or((0, ""), |current| (current.version, current.content.as_str()));
         let state = match &*self.parsed.load() {
             Some(parsed) if parsed.version == version => parsed.state.clone(),
-            _ => self.parse(version, text),
+            _ => {
+                let state = self.parse(version, text);
+                // A request for the metrics asks for the state first, so it sees the current document.
+                self.expiry_metric.show(&state);
+                state
+            }
         };
         self.parsed.store(Some(Arc::new(Parsed { seen: seen.clone(), version, state: state.clone() })));
         state
@@ -193,8 +202,13 @@ impl Authenticator {
             Credentials::Unrecognized => None,
         };
 
-        let identity = identity.ok_or(Refusal::UnknownCredentials)?;
-        if identity.has_expired(now_ms) { Err(Refusal::Expired) } else { Ok(Arc::clone(identity)) }
+        let identity = Arc::clone(identity.ok_or(Refusal::UnknownCredentials)?);
+        if identity.has_expired(now_ms) { Err(Refusal::Expired(identity)) } else { Ok(identity) }
+    }
+
+    /// Returns the sentences of the cluster status about identities that have expired or soon will.
+    pub fn problems(&self, now_ms: TimestampMs) -> Vec<String> {
+        expiry::problems(&self.state(), now_ms)
     }
 
     /// Validates a new version of the document. Returns its warnings.
@@ -252,7 +266,8 @@ mod tests {
         let auth = authenticator(None);
         let state = auth.parse(1, OPERATOR);
         assert_eq!(auth.identify(&state, &Credentials::User("u"), 999).await.unwrap().name, "a");
-        assert_eq!(auth.identify(&state, &Credentials::User("u"), 1000).await.unwrap_err(), Refusal::Expired);
+        let refusal = auth.identify(&state, &Credentials::User("u"), 1000).await.unwrap_err();
+        assert!(matches!(refusal, Refusal::Expired(identity) if identity.name == "a"));
     }
 
     #[test]

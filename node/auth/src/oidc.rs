@@ -106,7 +106,7 @@ impl Providers {
         }
 
         // The claims come first, so that a token that could never be valid causes no request for keys.
-        provider.rules.check(&jwt.claims, now_ms)?;
+        let ends_ms = provider.rules.check(&jwt.claims, now_ms)?;
 
         let keys = provider.keys.containing(&jwt.key_id, fetcher).await?;
         let verify = || keys.verifies(&jwt.key_id, jwt.algorithm, jwt.signed.as_bytes(), &jwt.signature);
@@ -114,7 +114,9 @@ impl Providers {
             return Err(invalid("its signature is wrong"));
         }
 
-        Ok(provider.rules.identity(&jwt.claims))
+        // The expiry comes last, because its refusal names the identity, which only the signature proves.
+        let identity = provider.rules.identity(&jwt.claims);
+        if ends_ms <= now_ms { Err(Refusal::Expired(Arc::new(identity))) } else { Ok(identity) }
     }
 }
 

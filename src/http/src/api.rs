@@ -50,7 +50,7 @@ use pharos_auth::Role::{Admin, Read, Write};
 use pharos_query::Warning;
 
 use super::json;
-use crate::route_table::{Mount, RouteTable, by_method, open_without_policy};
+use crate::route_table::{Mount, RouteTable, by_method, open_without_policy, receiver};
 use crate::{HttpState, metrics, otlp, remote_read, trace, write};
 
 /// Returns the routes below `/api/v1`.
@@ -70,9 +70,9 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/query_exemplars", Scoped, get(query::exemplars).post(query::exemplars))
         .route("/sql", Scoped, get(sql::run).post(sql::run))
         .route("/read", Scoped, post(remote_read::read))
-        .route("/write", Tenant(Write), post(write::remote_write))
-        .route("/push", Tenant(Write), post(write::remote_write))
-        .route("/otlp/v1/metrics", Tenant(Write), post(otlp::export))
+        .route("/write", receiver(Tenant(Write)), post(write::remote_write))
+        .route("/push", receiver(Tenant(Write)), post(write::remote_write))
+        .route("/otlp/v1/metrics", receiver(Tenant(Write)), post(otlp::export))
         .route("/format_query", Identity, get(query::format).post(query::format))
         .route("/parse_query", Identity, get(query::parse).post(query::parse))
         .route("/labels", Scoped, get(series::labels).post(series::labels))

@@ -51,6 +51,10 @@ pub(crate) async fn authorize(
 
     let authorized = match admit(&state, permission, &parts).await {
         Ok(authorized) => authorized,
+        // The sender keeps its samples until its credentials are renewed.
+        Err(refusal @ Refusal::Expired(_)) if permission.receives_samples => {
+            return ApiError::temporary(refusal.to_string()).into_response();
+        }
         Err(refusal) => {
             let mut response = crate::refusals::response(&refusal);
             if credentials::has_login_form(&parts.headers) {
@@ -87,7 +91,7 @@ fn misdirected(requirement: Requirement, kind: ErrorType, reason: String) -> Res
 
 /// Checks a request against the policy. In the mode `report`, it passes as if there were no policy.
 async fn admit(
-    HttpState { app, refusals, .. }: &HttpState,
+    HttpState { app, refusals, refused_pushes, .. }: &HttpState,
     permission: Permission,
     request: &Parts,
 ) -> Result<Authorized, Refusal> {
@@ -96,7 +100,14 @@ async fn admit(
     let auth = verified.map_or_else(|| app.auth.state(), |token| token.state.clone());
     let header = TenantHeader::of(&request.headers);
     let is_enforced = auth.is_enforced();
-    let refuse = |identity: &str, refusal: Refusal, is_enforced: bool| {
+    let refuse = |known: Option<&Identity>, refusal: Refusal, is_enforced: bool| {
+        let known = if let Refusal::Expired(expired) = &refusal { Some(&**expired) } else { known };
+        if let Some(known) = known.filter(|_| is_enforced && permission.receives_samples) {
+            let requested = header.tenant().unwrap_or_else(|_| TenantId::anonymous());
+            refused_pushes.record(app, request, requested, known, &refusal);
+        }
+
+        let identity = known.map_or("", |known| known.name.as_str());
         let client = request.extensions.get::<ClientAddress>().map(|it| it.0.ip().to_string()).unwrap_or_default();
         let route = matched_route(request).unwrap_or_default();
         let route = route.strip_prefix(&app.flags.web_route_prefix).unwrap_or(route);
@@ -104,8 +115,13 @@ async fn admit(
         if is_enforced { Err(refusal) } else { Ok(Authorized::by_header(header.clone())) }
     };
 
+    // An expired token replaces no password, not even on a route that the policy leaves open.
+    let verified = match verified.map(|token| token.identity.clone()).transpose() {
+        Ok(verified) => verified,
+        Err(refusal) => return refuse(None, refusal, true),
+    };
     if !is_enforced && permission.is_admin_route(&request.method) && !may_administer(&app.auth, request) {
-        return refuse("", Refusal::NoOperatorToken, true);
+        return refuse(None, Refusal::NoOperatorToken, true);
     }
     if matches!(auth, AuthState::Open) || auth.is_public(requirement) {
         return Ok(if is_enforced { Authorized::public() } else { Authorized::by_header(header) });
@@ -113,19 +129,19 @@ async fn admit(
 
     let credentials = || credentials::credentials(&request.headers, &request.extensions);
     let identified = match verified {
-        Some(token) => Ok(Arc::clone(&token.identity)),
+        Some(identity) => Ok(identity),
         None => app.auth.identify(&auth, &credentials(), app.clock.now_ms()).await,
     };
     let identity = match identified {
         Ok(identity) => identity,
-        Err(refusal) => return refuse("", refusal, is_enforced),
+        Err(refusal) => return refuse(None, refusal, is_enforced),
     };
 
     let requested = header.requested().map_err(|error| Refusal::InvalidTenant(error.message));
     match requested.and_then(|requested| identity.access(requirement, requested)) {
         Ok(access) if is_enforced => Ok(Authorized::by_grant(identity, access)),
         Ok(_) => Ok(Authorized::by_header(header)),
-        Err(refusal) => refuse(&identity.name, refusal, is_enforced),
+        Err(refusal) => refuse(Some(&*identity), refusal, is_enforced),
     }
 }
 

@@ -20,7 +20,7 @@ use pharos_node::App;
 
 use self::{alertmanager_config as config, rule_groups as groups};
 use super::alerting_tenant::BelowMimir;
-use super::route_table::{Mount, RouteTable};
+use super::route_table::{Mount, RouteTable, receiver};
 use super::{HttpState, alertmanager, api, metrics, trace, write};
 
 /// Returns the routes below `/mimir`.
@@ -35,7 +35,7 @@ pub(crate) fn routes(state: &HttpState) -> RouteTable {
         .route("/api/v1/alerts", Tenant(Admin), get(config::show).post(config::set).delete(config::remove))
         .route("/multitenant_alertmanager/delete_tenant_config", Tenant(Admin), post(config::remove))
         // Grafana derives this path for its recording rules from the URL of the data source.
-        .route("/api/v1/push", Tenant(Write), post(write::remote_write))
+        .route("/api/v1/push", receiver(Tenant(Write)), post(write::remote_write))
         .route("/api/v1/status/buildinfo", Identity, get(api::status::build_info))
         .route("/alertmanager/api/v1/status/buildinfo", Identity, get(api::status::build_info))
         .layered(|router| router.route_layer(middleware::from_fn_with_state(state.clone(), metrics::count)))

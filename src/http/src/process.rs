@@ -24,6 +24,7 @@ use crate::startup_service::StartupService;
 use crate::unread::SendTimeout;
 use crate::web_config::WebConfigError;
 use crate::web_config::access::{Access, AccessOptions, ProtectedService};
+use crate::web_config::expiry::ExpiryMonitor;
 use crate::{HttpState, listen, server};
 
 /// The reason why a server failed to start, or had to stop.
@@ -123,6 +124,10 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
         meta.get_or_init(|| app.node.meta().clone());
         if let Some(access) = &access {
             access.accept_tokens(app.auth.clone(), &app.flags.web_route_prefix);
+            if uses_tls {
+                let monitor = ExpiryMonitor::new(access.clone(), app.node.clone(), &app.registry)?;
+                tokio::spawn(monitor.run(stop_serving.clone()));
+            }
         }
         gate.open(crate::router(HttpState::new(app.clone(), manual, is_loopback_only)?));
         info!("Server is ready to receive web requests.");

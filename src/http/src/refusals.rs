@@ -74,7 +74,7 @@ fn reason(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::NoCredentials
         | Refusal::UnknownCredentials
-        | Refusal::Expired
+        | Refusal::Expired(_)
         | Refusal::InvalidJwt(_)
         | Refusal::NoOperatorToken => credentials,
         Refusal::NoGrant { .. }
@@ -93,7 +93,7 @@ pub(crate) fn response(refusal: &Refusal) -> Response {
     match refusal {
         Refusal::NoCredentials
         | Refusal::UnknownCredentials
-        | Refusal::Expired
+        | Refusal::Expired(_)
         | Refusal::InvalidJwt(_)
         | Refusal::NoOperatorToken => {
             let challenge = [(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Pharos\""))];

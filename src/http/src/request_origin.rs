@@ -4,16 +4,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, MatchedPath};
-use http::HeaderMap;
 use http::request::Parts;
 use pharos_query::engine::{Caller, QueryOrigin};
 
 use crate::authorization::Authorized;
 use crate::authorization::credentials::VerifiedUser;
 use crate::connections::ClientAddress;
-
-/// Maximum length of a header's value that is recorded.
-const HEADER_BYTES_MAX: usize = 128;
+use crate::request_client::header_text;
 
 /// An extractor for the origin of a query.
 #[derive(Clone, Debug)]
@@ -46,10 +43,4 @@ pub(crate) fn identity(request: &Parts) -> Option<&str> {
     let granted = request.extensions.get::<Authorized>().and_then(Authorized::caller);
     let user = || request.extensions.get::<VerifiedUser>().map(|VerifiedUser(name)| name.as_str());
     granted.map(|identity| identity.name.as_str()).or_else(user)
-}
-
-/// Returns the beginning of a header's value.
-pub(crate) fn header_text(headers: &HeaderMap, name: &str) -> Option<String> {
-    let value = headers.get(name)?.as_bytes();
-    Some(String::from_utf8_lossy(&value[..value.len().min(HEADER_BYTES_MAX)]).into_owned())
 }

@@ -29,6 +29,8 @@ pub(crate) struct Permission {
     reads: Requirement,
     changes: Requirement,
     pub serves_deleted_tenants: bool,
+    /// Whether the route receives samples from senders that retry after a 5xx status, and drop them after a 4xx status.
+    pub receives_samples: bool,
     is_open_without_policy: bool,
 }
 
@@ -115,12 +117,17 @@ impl From<Requirement> for Permission {
 
 /// Requires `reads` for GET and HEAD, and `changes` for all other methods.
 pub(crate) fn by_method(reads: Requirement, changes: Requirement) -> Permission {
-    Permission { reads, changes, serves_deleted_tenants: false, is_open_without_policy: false }
+    Permission { reads, changes, serves_deleted_tenants: false, receives_samples: false, is_open_without_policy: false }
 }
 
 /// Exempts a route from the admin routes. It must reveal no secret, and change neither samples nor settings.
 pub(crate) fn open_without_policy(permission: impl Into<Permission>) -> Permission {
     Permission { is_open_without_policy: true, ..permission.into() }
+}
+
+/// Marks a route of remote write or OTLP.
+pub(crate) fn receiver(requirement: Requirement) -> Permission {
+    Permission { receives_samples: true, ..requirement.into() }
 }
 
 /// Keeps a route open to a tenant that is being deleted.

@@ -7,7 +7,7 @@ use pharos_auth::Role::{Admin, Read, Write};
 
 use crate::api::{ha_tracker, sql, status, tenant_deletion};
 use crate::lifecycle::{self, only_post};
-use crate::route_table::{Mount, RouteTable, during_deletion};
+use crate::route_table::{Mount, RouteTable, during_deletion, receiver};
 use crate::{HttpState, alertmanager, api, federate, metrics, mimir, otlp, pages, profiles, pushgateway, trace};
 
 /// Returns all routes of a node.
@@ -39,7 +39,7 @@ fn below_prefix(state: &HttpState) -> RouteTable {
         .route("/distributor/ha_tracker", Tenant(Read), get(ha_tracker::elections))
         .route("/federate", Scoped, get(federate::federate))
         .route("/metrics", Metrics, get(metrics::exposition))
-        .route("/otlp/v1/metrics", Tenant(Write), post(otlp::export))
+        .route("/otlp/v1/metrics", receiver(Tenant(Write)), post(otlp::export))
         .route("/compactor/delete_tenant", during_deletion(Tenant(Admin)), post(tenant_deletion::begin))
         .route("/compactor/delete_tenant_status", during_deletion(Tenant(Admin)), get(tenant_deletion::status))
         .route("/version", Identity, get(status::version))

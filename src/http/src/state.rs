@@ -10,6 +10,7 @@ use super::body::{BodyMemory, BodyReader};
 use super::manual::Manual;
 use super::metrics::HttpMetrics;
 use super::refusals::Refusals;
+use super::refused_pushes::RefusedPushes;
 
 #[derive(Clone, Debug)]
 pub struct HttpState {
@@ -19,6 +20,7 @@ pub struct HttpState {
     pub metrics: Arc<HttpMetrics>,
     pub(super) manual: &'static Manual,
     pub(super) refusals: Arc<Refusals>,
+    pub(super) refused_pushes: Arc<RefusedPushes>,
     /// Whether all listeners are on loopback.
     pub(super) is_loopback_only: bool,
 }
@@ -35,6 +37,7 @@ impl HttpState {
             reads: Arc::new(remote_read_gate(&app)?),
             metrics: Arc::new(HttpMetrics::register(&app.registry)?),
             refusals: Arc::new(Refusals::register(&app.registry)?),
+            refused_pushes: Arc::new(RefusedPushes::register(&app.registry)?),
             manual,
             is_loopback_only,
             app,

@@ -4,6 +4,7 @@
 //! This module reads and validates the file. [`access`] enforces it.
 
 pub mod access;
+pub(crate) mod expiry;
 
 mod alternative_names;
 mod client_certificates;

@@ -5,9 +5,16 @@ use rustls::pki_types::CertificateDer;
 
 /// A validity period. Both ends are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Validity {
+pub struct Validity {
     pub from_ms: TimestampMs,
     pub until_ms: TimestampMs,
+}
+
+impl Validity {
+    /// Returns the period of the certificate that expires first. Certificates that cannot be parsed are skipped.
+    pub fn of_chain(chain: &[CertificateDer<'_>]) -> Option<Self> {
+        chain.iter().filter_map(validity).min_by_key(|period| period.until_ms)
+    }
 }
 
 /// Returns the certificate's validity period, or `None` if the certificate cannot be parsed.
@@ -17,16 +24,16 @@ pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
     Some(Validity { from_ms: period.not_before.timestamp() * 1000, until_ms: period.not_after.timestamp() * 1000 })
 }
 
-/// Returns when the first of the authorities behind a certificate chain expires. Of several versions of its root, the one
-/// that is valid the longest counts.
-pub(super) fn authority_expiry_ms(chain: &[CertificateDer<'_>], roots: &[CertificateDer<'_>]) -> Option<TimestampMs> {
+/// Returns the period of the first to expire of the authorities behind a certificate chain. Of several versions of its root,
+/// the one that is valid the longest counts.
+pub(super) fn of_authorities(chain: &[CertificateDer<'_>], roots: &[CertificateDer<'_>]) -> Option<Validity> {
     let (_, last) = x509_parser::parse_x509_certificate(chain.last()?).ok()?;
     let is_issuer = |root: &&CertificateDer<'_>| {
         x509_parser::parse_x509_certificate(root)
             .is_ok_and(|(_, root)| root.subject().as_raw() == last.issuer().as_raw())
     };
-    let of_root = roots.iter().filter(is_issuer).filter_map(validity).map(|period| period.until_ms).max();
-    chain[1..].iter().filter_map(validity).map(|period| period.until_ms).chain(of_root).min()
+    let of_root = roots.iter().filter(is_issuer).filter_map(validity).max_by_key(|period| period.until_ms);
+    Validity::of_chain(&chain[1..]).into_iter().chain(of_root).min_by_key(|period| period.until_ms)
 }
 
 #[cfg(test)]

@@ -50,18 +50,18 @@ impl ClaimRules {
         self.role_mapping.values().flatten().any(|role| *role != Role::Operator)
     }
 
-    /// Checks that a token is meant for this cluster and for this time.
-    pub(super) fn check(&self, claims: &Value, now_ms: TimestampMs) -> Result<(), Refusal> {
+    /// Checks that a token is meant for this cluster, and that its time has begun. Returns when it ends.
+    pub(super) fn check(&self, claims: &Value, now_ms: TimestampMs) -> Result<TimestampMs, Refusal> {
         if !values(claims, "aud").iter().any(|it| self.audiences.iter().any(|own| own == it)) {
             return Err(Refusal::InvalidJwt("it is for another audience"));
         }
         let now = now_ms as f64 / 1000.0;
         let expires = claims["exp"].as_f64().ok_or(Refusal::InvalidJwt("it has no expiry time (exp)"))?;
-        if expires + CLOCK_SKEW_SECS <= now {
-            return Err(Refusal::Expired);
-        }
         let has_begun = |begins: &Value| begins.as_f64().is_some_and(|begins| begins - CLOCK_SKEW_SECS <= now);
-        if claims.get("nbf").is_none_or(has_begun) { Ok(()) } else { Err(Refusal::InvalidJwt("it is not valid yet")) }
+        if !claims.get("nbf").is_none_or(has_begun) {
+            return Err(Refusal::InvalidJwt("it is not valid yet"));
+        }
+        Ok(((expires + CLOCK_SKEW_SECS) * 1000.0) as TimestampMs)
     }
 
     /// Returns the identity for one request.

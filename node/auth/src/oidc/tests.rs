@@ -152,10 +152,12 @@ async fn a_verified_token_is_remembered_until_it_expires_or_its_key_changes() {
     let provider = world.providers.by_issuer.values().next().unwrap();
     let keys = provider.keys.containing("1", &world.fetcher).await.unwrap();
     assert!(keys.verified.check(&token, || false), "the token is not remembered");
-    assert_eq!(present_at(NOW_SECS + 60).await, Err(Refusal::Expired));
+    assert!(matches!(present_at(NOW_SECS + 60).await, Err(Refusal::Expired(_))));
 
     let wrong_signature = Err(Refusal::InvalidJwt("its signature is wrong"));
     assert_eq!(world.present(2, json!({"kid": "1"}), json!({})).await.map(drop), wrong_signature);
+    let forged_and_expired = world.present(2, json!({"kid": "1"}), json!({"exp": NOW_SECS - 60})).await;
+    assert_eq!(forged_and_expired.map(drop), wrong_signature, "it must not be named as an identity");
     *world.published.lock() = json!({"keys": [with(key_set(2)["keys"][1].clone(), json!({"kid": "1"}))]});
     world.clock.advance(REFRESH_AFTER);
     assert_eq!(present_at(NOW_SECS).await, wrong_signature);

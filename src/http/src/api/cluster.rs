@@ -29,6 +29,7 @@ pub(crate) async fn status(State(app): State<Arc<App>>, params: Params) -> Resul
     let retention = &app.node.admin().retention_coordinator;
     let growth = async { if measures_growth { retention.unlimited_growth().await } else { None } };
     let (status, configs, growth) = tokio::join!(app.node.cluster_status(), app.config_reports(), growth);
+    let status = ClusterStatus { auth_problems: app.auth.problems(app.clock.now_ms()), ..status };
 
     let mut response = with_configs(&status, &configs);
     response["node"] = json!(NodeName::from(app.node.id()));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use http::{Extensions, HeaderMap, header};
-use pharos_auth::{AuthState, Credentials, Identity, TokenHash, is_jwt};
+use pharos_auth::{AuthState, Credentials, Identity, Refusal, TokenHash, is_jwt};
 
 /// The ADBC driver sends its password without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -22,7 +22,8 @@ pub(crate) struct VerifiedUser(pub String);
 pub(crate) struct VerifiedToken {
     /// The state that accepted the token. It also authorizes the request, because a newer one might be open.
     pub state: AuthState,
-    pub identity: Arc<Identity>,
+    /// An expired token is refused only by the router, which knows whether the request is a push.
+    pub identity: Result<Arc<Identity>, Refusal>,
 }
 
 /// A request extension with the subject alternative names of a client certificate that was verified.

@@ -20,6 +20,7 @@ use pharos_auth::{Authenticator, Credentials, Refusal};
 use pharos_cluster::meta::MetaClient;
 use pharos_fs::ConfigFiles;
 use pharos_model::Clock;
+use pharos_rpc::tls::Validity;
 use prometheus::{IntCounterVec, Opts, Registry};
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
@@ -181,6 +182,12 @@ impl Access {
         Ok((server, section.verifies_clients()))
     }
 
+    /// Returns the period of the certificate that a new connection would get, or `None` if it would get none.
+    pub(super) fn certificate_validity(&self) -> Option<Validity> {
+        self.tls_server().ok()?;
+        self.tls.lock().as_ref()?.material.validity()
+    }
+
     /// Performs the TLS handshake of a new connection. Also returns the names of a client certificate that was verified.
     pub async fn accept(
         &self,
@@ -267,7 +274,8 @@ impl Access {
         }
         match auth.identify(&state, token, self.clock.now_ms()).await {
             Err(refusal @ (Refusal::NoPolicy | Refusal::NoSigningKey)) => Err(refusal),
-            identified => Ok(identified.ok().map(|identity| VerifiedToken { state, identity })),
+            identity @ (Ok(_) | Err(Refusal::Expired(_))) => Ok(Some(VerifiedToken { state, identity })),
+            Err(_) => Ok(None),
         }
     }
 

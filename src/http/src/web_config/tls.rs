@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use pharos_config::Secret;
 use pharos_fs::ConfigFiles;
+use pharos_rpc::tls::Validity;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -78,6 +79,13 @@ pub(super) struct Material {
     cert: Vec<u8>,
     key: Vec<u8>,
     client_ca: Option<Vec<u8>>,
+}
+
+impl Material {
+    /// Returns the period of the first to expire of the certificates that the server presents.
+    pub(super) fn validity(&self) -> Option<Validity> {
+        Validity::of_chain(&certificates("cert", &self.cert).ok()?)
+    }
 }
 
 const VERSIONS: [(&str, &SupportedProtocolVersion); 2] =

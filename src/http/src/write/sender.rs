@@ -11,9 +11,9 @@ use pharos_node::App;
 use pharos_write::refusals::{Client, Example, Refusal};
 
 use crate::body::BodyError;
-use crate::connections::ClientAddress;
 use crate::error::ApiError;
-use crate::request_origin::{header_text, identity};
+use crate::request_client;
+use crate::request_origin::identity;
 
 /// The reason for a request that its sender repeats, so that nothing is lost yet.
 const RETRY_LATER: &str = "retry_later";
@@ -82,13 +82,6 @@ impl Sender {
     }
 
     fn client(&self) -> Client {
-        let header = |name| header_text(&self.request.headers, name).unwrap_or_default();
-        let address = self.request.extensions.get::<ClientAddress>();
-        Client {
-            address: address.map(|ClientAddress(address)| address.ip().to_canonical().to_string()).unwrap_or_default(),
-            forwarded_for: header("x-forwarded-for"),
-            user_agent: header("user-agent"),
-            identity: identity(&self.request).unwrap_or_default().to_owned(),
-        }
+        request_client::describe(&self.request, identity(&self.request).unwrap_or_default())
     }
 }

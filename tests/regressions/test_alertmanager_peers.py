@@ -146,6 +146,23 @@ def test_nodes_find_each_other_after_all_of_their_addresses_have_changed(pharos,
     wait_for_cluster(nodes)
 
 
+def test_a_member_with_another_receiver_takes_no_notification_away(pharos, group, receiver):
+    """The release sent each notification from one node, whatever that node's receiver of the same name was."""
+    listed = addresses(2)
+    flags = ["--cluster.label=shared", *(f"--cluster.peer={address}" for address in listed)]
+    names = [f"A{number}" for number in range(20)]
+    with serving(Receiver()) as foreign:
+        configurations = [webhook(mock, group_by=["alertname"]) for mock in (receiver, foreign)]
+        nodes = [start(group, pharos, configuration, *flags, listen=own) for configuration, own in zip(configurations, listed)]
+        wait_for_cluster(nodes)
+
+        post(nodes[0], *map(alert, names))
+        for name in names:
+            receiver.wait_until_notified(name, "firing")
+            foreign.wait_until_notified(name, "firing")
+        assert len(receiver.requests) == len(names)
+
+
 def test_an_invalid_retention_is_reported_under_the_name_of_its_flag(pharos, group, receiver):
     """The release named `--alertmanager.retention`, which this command rejects."""
     node = start(group, pharos, webhook(receiver), "--data.retention=0s")

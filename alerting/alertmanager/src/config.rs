@@ -6,6 +6,7 @@
 //! [`Config::unreadable_files`] checks the files that the configuration refers to.
 
 mod block;
+mod digest;
 mod file;
 mod files;
 mod item;
@@ -51,6 +52,8 @@ pub struct Config {
     pub route: Route,
     pub inhibit_rules: Vec<InhibitRule>,
     pub receivers: Vec<Receiver>,
+    /// A digest of the settings of each receiver, by name. The receivers of a part have none.
+    pub receiver_digests: BTreeMap<String, u64>,
     /// Glob patterns of template files.
     pub templates: Vec<String>,
     /// Time intervals by name. A name is active if any of its entries matches, so a name without entries is never
@@ -69,7 +72,9 @@ pub struct ConfigError(String);
 impl Config {
     /// Parses a configuration. Relative paths in it are resolved against `dir`, the directory of the file.
     pub fn parse(text: &str, dir: &Path, grammar: Grammar) -> Result<Self, ConfigError> {
-        Self::read(text, dir, grammar, None)
+        let mut config = Self::read(text, dir, grammar, None)?;
+        config.receiver_digests = digest::of_receivers(text, &config.receivers).map_err(ConfigError)?;
+        Ok(config)
     }
 
     /// Parses a part that will be added to another configuration, whose `global` section replaces its own.

@@ -17,6 +17,7 @@ mod pipeline;
 mod record;
 mod reload;
 mod settling;
+mod sharing;
 mod steps;
 mod unevaluated;
 
@@ -238,6 +239,11 @@ impl Dispatcher {
     /// Applies a new configuration. Attempts in flight finish with the old one, and groups that remain keep their flush
     /// schedules unless they have a change to send.
     pub fn apply(&mut self, active_config: Arc<ActiveConfig>, ctx: &Context) {
+        if active_config.config.receiver_digests != self.active_config.config.receiver_digests {
+            // Fetch the entries again that were skipped because their senders already had the new settings.
+            self.settling.read.values_mut().for_each(|read| read.log = 0);
+        }
+
         self.inhibitor = Inhibitor::new(active_config.config.inhibit_rules.clone());
         self.active_config = active_config;
         self.routed.clear();

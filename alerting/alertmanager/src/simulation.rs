@@ -99,6 +99,11 @@ fn a_tenant_is_notified_even_if_its_alertmanager_does_not_run_on_every_node() {
 }
 
 #[test]
+fn a_node_with_other_receiver_settings_takes_no_notification_away() {
+    check(Plan::with_foreign_node, seeds(2));
+}
+
+#[test]
 fn seeds_that_have_found_a_fault_stay_clean() {
     check(Plan::faulty, [4159].into_iter());
     check(Plan::long, [1025, 1224, 1467].into_iter());

@@ -194,7 +194,8 @@ mod tests {
         let message = LeaseMessage::Notified(Claim { node: 1, flush: 1, attempt: 1, config_version: 1 });
         for key in ["a", "b", "b", "a"] {
             let key = LogKey(key.into());
-            outbox.push(2, PeerMessage::Lease { key, message, entry: entry.clone(), schedule: None }, None);
+            let lease = PeerMessage::Lease { key, message, entry: entry.clone(), schedule: None, settings: None };
+            outbox.push(2, lease, None);
         }
         outbox.empty(QueueId { to: 2, is_large: true }).await;
         assert_eq!(*peers.0.lock(), ["a", "b"]);

@@ -83,6 +83,17 @@ impl RawConfig {
         templates.iter_mut().for_each(|pattern| join_dir(dir, pattern));
         let tracing = self.tracing;
         let warnings = matcher_parser.warnings;
-        Ok(Config { global, route, inhibit_rules, receivers, templates, time_intervals, tracing, warnings })
+        let receiver_digests = BTreeMap::new();
+        Ok(Config {
+            global,
+            route,
+            inhibit_rules,
+            receivers,
+            receiver_digests,
+            templates,
+            time_intervals,
+            tracing,
+            warnings,
+        })
     }
 }

@@ -53,6 +53,12 @@ impl ActiveConfig {
         self.integrations.get(receiver).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns the digest of a receiver's settings. It is 0 if the receiver is not configured, or if it comes from a
+    /// Kubernetes object, which all nodes share.
+    pub(super) fn settings(&self, receiver: &str) -> u64 {
+        self.config.receiver_digests.get(receiver).copied().unwrap_or(0)
+    }
+
     pub fn integration(&self, receiver: &str, kind: &str, index: usize) -> Option<&IntegrationRef> {
         self.integrations(receiver).iter().find(|it| (it.kind, it.index) == (kind, index))
     }

@@ -31,9 +31,17 @@ pub enum PeerMessage {
         entry: Option<Arc<Entry>>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         schedule: Option<Schedule>,
+        /// The digest of the sender's settings for the receiver.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        settings: Option<u64>,
     },
     /// The sender is starting to send this notification.
-    Begun { key: LogKey, entry: Arc<Entry> },
+    Begun {
+        key: LogKey,
+        entry: Arc<Entry>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        settings: Option<u64>,
+    },
     /// Announces the sequence numbers of the sender's newest changes to its log and its posted alerts.
     Newest(Read),
     /// Requests the changes after these sequence numbers.
@@ -91,6 +99,9 @@ pub struct LogRow {
     pub entry: Arc<Entry>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Schedule>,
+    /// The digest of the sender's settings for the receiver. A row on disk has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<u64>,
 }
 
 impl PeerMessage {
@@ -141,15 +152,22 @@ impl Dispatcher {
         let mut respond = |message| commands.push(Command::Send { to: from, message });
 
         match message {
-            PeerMessage::Lease { key, message, entry, schedule } => {
+            PeerMessage::Lease { key, message, settings, .. } if self.is_foreign(&key, settings) => {
+                self.receive_foreign(from, &key, message, ctx, &mut commands);
+            }
+            PeerMessage::Lease { key, message, entry, schedule, .. } => {
                 self.ensure_pipeline(&key);
+                if let Some(pipeline) = self.pipelines.get_mut(&key) {
+                    pipeline.foreign_peers.remove(&from);
+                }
                 match entry {
                     Some(entry) => self.merge_entry(&key, &entry, schedule, ctx),
                     None => self.merge_schedule_of(&key, schedule),
                 }
                 self.handle(&key, Event::Message { from, message }, ctx, &mut commands);
             }
-            PeerMessage::Begun { key, entry } => self.merge_entry(&key, &entry, None, ctx),
+            PeerMessage::Begun { key, settings, .. } if self.is_foreign(&key, settings) => {}
+            PeerMessage::Begun { key, entry, .. } => self.merge_entry(&key, &entry, None, ctx),
             PeerMessage::Newest(newest) => {
                 let read = self.settling.read.entry(from).or_default();
                 *read = if read.run == newest.run { *read } else { Read { run: newest.run, log: 0, alerts: 0 } };
@@ -169,8 +187,10 @@ impl Dispatcher {
                 }
             }
             PeerMessage::Changes(changes) => {
-                for LogRow { key, entry, schedule } in changes.entries {
-                    self.merge_entry(&key, &entry, schedule, ctx);
+                for LogRow { key, entry, schedule, settings } in changes.entries {
+                    if !self.is_foreign(&key, settings) {
+                        self.merge_entry(&key, &entry, schedule, ctx);
+                    }
                 }
                 changes.alerts.into_iter().for_each(|versioned| self.merge_posted(versioned, ctx));
                 self.settling.read.insert(from, changes.up_to);
@@ -237,7 +257,8 @@ impl Dispatcher {
         while let Some((number, key, entry)) = log.next_if(|_| size < ALERTS_MAX) {
             size += 1 + entry.notified.len();
             up_to.log = number;
-            entries.push(LogRow { key: key.clone(), entry: entry.clone(), schedule: self.schedule_of(key) });
+            let settings = Some(self.settings_of(key));
+            entries.push(LogRow { key: key.clone(), entry: entry.clone(), schedule: self.schedule_of(key), settings });
         }
 
         let mut changed = self.alerts.changed_after(after.alerts).peekable();

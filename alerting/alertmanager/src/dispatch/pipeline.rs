@@ -1,6 +1,7 @@
 //! Notification pipelines. There is one for each group and integration, and it tracks the lease, the attempts and their
 //! outcomes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use super::{Command, Context, Dispatcher, GroupId, IntegrationRef, PeerMessage};
 use crate::alerts::Alert;
 use crate::deliver::claim::{Claim, LeaseMessage};
 use crate::deliver::decide::{Decision, Notification};
-use crate::deliver::lease::{self, Event, Lease, Outcome};
+use crate::deliver::lease::{self, Event, Lease, LeaseContext, Outcome};
 use crate::deliver::notification_log::{Entry, LogKey};
 use crate::deliver::{FlushNumber, NodeId, backoff};
 use crate::send::{Message, SendResult};
@@ -22,6 +23,8 @@ pub(super) struct Pipeline {
     pub group: GroupId,
     pub integration_ref: IntegrationRef,
     pub lease: Lease,
+    /// The peers that have other settings for the receiver, and take no part in the lease. See [`super::sharing`].
+    pub foreign_peers: BTreeSet<NodeId>,
     /// The alerts that were always muted, and that a flush has found resolved and no longer muted. As in the Alertmanager,
     /// the notification of that flush lists them as resolved. They cause none, because the log could not prevent a duplicate.
     pub resolved_unmuted: Vec<Arc<Alert>>,
@@ -59,6 +62,7 @@ impl Pipeline {
             group,
             integration_ref,
             lease,
+            foreign_peers: BTreeSet::new(),
             resolved_unmuted: Vec::new(),
             is_drafting: false,
             wake_at: None,
@@ -75,6 +79,18 @@ impl Dispatcher {
     pub(super) fn handle(&mut self, key: &LogKey, event: Event, ctx: &Context, commands: &mut Vec<Command>) {
         let lease_context = self.lease_context(ctx);
         let Some(pipeline) = self.pipelines.get_mut(key) else { return };
+
+        // Each notification asks all peers again, because their settings may have changed.
+        if matches!(event, Event::Flush { .. }) && pipeline.lease.is_idle() {
+            pipeline.foreign_peers.clear();
+        }
+        let sharing_peers = if pipeline.foreign_peers.is_empty() {
+            Arc::clone(&ctx.alive_peers)
+        } else {
+            Arc::new(&*ctx.alive_peers - &pipeline.foreign_peers)
+        };
+        let lease_context = LeaseContext { alive_peers: &sharing_peers, ..lease_context };
+
         for command in pipeline.lease.handle(event, lease_context) {
             commands.push(match command {
                 lease::Command::Send { to, message } => {
@@ -83,7 +99,9 @@ impl Dispatcher {
                     let needs_none = matches!(message, LeaseMessage::Renew { .. } | LeaseMessage::Stored(_));
                     let entry = self.log.get(key).filter(|_| !needs_none).cloned();
                     let schedule = self.groups.get(&pipeline.group).and_then(|group| group.schedule);
-                    Command::Send { to, message: PeerMessage::Lease { key: key.clone(), message, entry, schedule } }
+                    let settings = Some(self.active_config.settings(&pipeline.group.receiver));
+                    let message = PeerMessage::Lease { key: key.clone(), message, entry, schedule, settings };
+                    Command::Send { to, message }
                 }
                 lease::Command::Attempt(claim) => {
                     pipeline.sending = Some(Sending { claim, begun: None, resolved_unmuted: Vec::new() });
@@ -139,7 +157,7 @@ impl Dispatcher {
                 self.log.put(key, &notification.begun);
 
                 let entry = self.log.get(key).expect("it was just put there").clone();
-                let message = PeerMessage::Begun { key: key.clone(), entry };
+                let message = PeerMessage::Begun { key: key.clone(), entry, settings: Some(self.settings_of(key)) };
                 commands.extend(ctx.alive_peers.iter().map(|to| Command::Send { to: *to, message: message.clone() }));
 
                 let message = self.message(key, claim.flush, &notification, last.as_deref(), ctx);

@@ -73,7 +73,12 @@ impl Dispatcher {
             &crate::deliver::notification_log::LogKey,
             &Arc<crate::deliver::notification_log::Entry>,
         )| {
-            Record::Entry(LogRow { key: key.clone(), entry: entry.clone(), schedule: self.schedule_of(key) })
+            Record::Entry(LogRow {
+                key: key.clone(),
+                entry: entry.clone(),
+                schedule: self.schedule_of(key),
+                settings: None,
+            })
         };
         self.log.numbered(number).map(row)
     }
@@ -104,7 +109,7 @@ impl Dispatcher {
             }
         }
 
-        for LogRow { key, entry, schedule } in entries {
+        for LogRow { key, entry, schedule, .. } in entries {
             self.merge_entry(&key, &entry, schedule, ctx);
         }
         let _ = self.unsaved();

@@ -266,7 +266,7 @@ impl Cluster {
         let clock = self.clock_of(node);
         let ctx = self.context(node, clock);
         self.trace.record(self.now, || format!("node {node} starts"));
-        self.nodes.insert(node, Node::new(node, clock, disk, self.active_config(), &ctx));
+        self.nodes.insert(node, Node::new(node, clock, disk, self.active_config(node), &ctx));
         *self.runs.entry(node).or_default() += 1;
         self.spread_silences();
         self.plant_empty_sets();
@@ -278,9 +278,10 @@ impl Cluster {
         self.plan.clocks[rank]
     }
 
-    fn active_config(&self) -> Arc<ActiveConfig> {
+    fn active_config(&self, node: NodeId) -> Arc<ActiveConfig> {
         active_config(
             &self.plan,
+            node,
             self.routes.last().expect("there is one from the beginning").1,
             self.routes.len() as u64,
         )
@@ -384,7 +385,7 @@ impl Cluster {
             }
             Scheduled::Reloads(node) => {
                 self.trace.record(self.now, || format!("node {node} reloads"));
-                let active_config = self.active_config();
+                let active_config = self.active_config(node);
                 self.act(node, |it, ctx| {
                     it.dispatcher.apply(active_config, ctx);
                     Vec::new()

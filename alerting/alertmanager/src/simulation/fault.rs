@@ -52,6 +52,8 @@ pub(super) enum Fault {
     AnotherStartMissed,
     /// A node that starts or was disconnected treats alerts that it has not received yet as resolved.
     RuleAlertsNotAwaited,
+    /// Nodes share a notification although their settings for its receiver differ.
+    SettingsNotCompared,
 }
 
 use Fault::*;
@@ -59,7 +61,7 @@ use Fault::*;
 type PlanOfSeed = fn(u64) -> Plan;
 
 /// Each fault, with the kind of plan that exposes it and the first seed known to do so.
-pub(super) const ALL: [(Fault, PlanOfSeed, u64); 18] = [
+pub(super) const ALL: [(Fault, PlanOfSeed, u64); 19] = [
     (EntryNotPushed, Plan::faulty, 0),
     (AlertsNotFetched, Plan::faulty, 6),
     (DecisionNotRenewed, Plan::faulty, 9),
@@ -78,6 +80,7 @@ pub(super) const ALL: [(Fault, PlanOfSeed, u64); 18] = [
     (SilencedAlertListed, Plan::healthy, 0),
     (AnotherStartMissed, Plan::healthy, 0),
     (RuleAlertsNotAwaited, Plan::faulty, 14),
+    (SettingsNotCompared, Plan::with_foreign_node, 0),
 ];
 
 /// The state that the injected faults need.
@@ -103,6 +106,9 @@ impl Cluster {
                 Arc::make_mut(entry).notified.clear();
             }
         };
+        if self.fault == Some(SettingsNotCompared) {
+            remove_settings(&mut message);
+        }
         match &mut message {
             PeerMessage::Lease { key, entry, message, .. } => {
                 *entry = entry.take().filter(|entry| !is_lost(key, entry));
@@ -119,7 +125,7 @@ impl Cluster {
                 entries.iter_mut().for_each(|row| alter(&mut row.entry));
                 alerts.retain(|_| self.fault != Some(AlertsNotFetched));
             }
-            PeerMessage::Begun { key, entry } if is_lost(&*key, entry) => {
+            PeerMessage::Begun { key, entry, .. } if is_lost(&*key, entry) => {
                 message = PeerMessage::Newest(Read::default())
             }
             PeerMessage::Begun { entry, .. } => alter(entry),
@@ -134,8 +140,13 @@ impl Cluster {
         if self.fault == Some(ObjectionsIgnored) {
             self.planted.claims.insert((node, key.clone()), *claim);
         }
-        let response =
-            PeerMessage::Lease { key: key.clone(), message: LeaseMessage::Grant(*claim), entry: None, schedule: None };
+        let response = PeerMessage::Lease {
+            key: key.clone(),
+            message: LeaseMessage::Grant(*claim),
+            entry: None,
+            schedule: None,
+            settings: None,
+        };
         (self.fault == Some(ClaimWithoutRequest)).then_some(response)
     }
 
@@ -207,5 +218,13 @@ impl Cluster {
     pub(super) fn planted_silence(&self) -> Option<usize> {
         let (source, target) = self.plan.inhibition();
         (self.fault == Some(InhibitedByOver) && !self.firing[source].is_empty()).then_some(target)
+    }
+}
+
+fn remove_settings(message: &mut PeerMessage) {
+    match message {
+        PeerMessage::Lease { settings, .. } | PeerMessage::Begun { settings, .. } => *settings = None,
+        PeerMessage::Changes(changes) => changes.entries.iter_mut().for_each(|row| row.settings = None),
+        _ => {}
     }
 }

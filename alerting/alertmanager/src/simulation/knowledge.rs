@@ -16,9 +16,14 @@ impl Cluster {
         (0..RECEIVERS.len()).flat_map(move |receiver| (0..groups).map(move |group| key(receiver, group)))
     }
 
+    /// Returns the running nodes that share their notifications, which are all but the foreign one.
+    pub(super) fn sharing_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|(id, _)| self.plan.foreign_node != Some(**id)).map(|(_, node)| node)
+    }
+
     pub(super) fn logs_are_equal(&self) -> bool {
         self.keys().all(|key| {
-            let entries: Vec<_> = self.nodes.values().map(|node| node.dispatcher.log().get(&key)).collect();
+            let entries: Vec<_> = self.sharing_nodes().map(|node| node.dispatcher.log().get(&key)).collect();
             entries.windows(2).all(|pair| pair[0] == pair[1])
         })
     }

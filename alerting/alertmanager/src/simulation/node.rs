@@ -43,16 +43,17 @@ pub(super) fn key(receiver: usize, group: usize) -> LogKey {
     LogKeyParts { group, kind: "webhook".to_owned(), index: 0 }.key()
 }
 
-/// Builds a configuration that routes all alerts to `receiver`.
-pub(super) fn active_config(plan: &Plan, receiver: usize, version: u64) -> Arc<ActiveConfig> {
+/// Builds the configuration of `node`, which routes all alerts to `receiver`.
+pub(super) fn active_config(plan: &Plan, node: NodeId, receiver: usize, version: u64) -> Arc<ActiveConfig> {
     let [team, other] = RECEIVERS;
+    let url = if plan.foreign_node == Some(node) { "http://localhost/foreign" } else { "http://localhost" };
     let text = format!(
         "route: {{receiver: {}, group_by: [group], group_wait: {GROUP_WAIT}ms, group_interval: {GROUP_INTERVAL}ms, \
          repeat_interval: {REPEAT_INTERVAL}ms}}\n\
          inhibit_rules: [{{source_matchers: [role=source], target_matchers: [role=target], equal: [group]}}]\n\
          receivers:\n\
-         - {{name: {team}, webhook_configs: [{{url: \"http://localhost\"}}]}}\n\
-         - {{name: {other}, webhook_configs: [{{url: \"http://localhost\"}}]}}\n",
+         - {{name: {team}, webhook_configs: [{{url: \"{url}\"}}]}}\n\
+         - {{name: {other}, webhook_configs: [{{url: \"{url}\"}}]}}\n",
         RECEIVERS[receiver]
     );
     if plan.is_of_tenant {

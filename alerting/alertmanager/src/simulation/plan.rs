@@ -93,6 +93,8 @@ pub(super) struct Plan {
     pub is_of_tenant: bool,
     /// A further member that is always alive, but on which this Alertmanager does not run.
     pub unresponsive_member: Option<NodeId>,
+    /// One of `nodes`, whose receivers have the usual names but send elsewhere.
+    pub foreign_node: Option<NodeId>,
 }
 
 struct Size {
@@ -127,6 +129,15 @@ impl Plan {
             _ => Self::faulty(seed),
         };
         Self { is_of_tenant: true, ..plan }
+    }
+
+    /// Generates a plan without faults, in which the node of another team is a member.
+    pub(super) fn with_foreign_node(seed: u64) -> Self {
+        let mut plan = Self::healthy(seed);
+        let node = plan.nodes.len() as NodeId + 1;
+        plan.nodes.push(node);
+        plan.clocks.push(0);
+        Self { foreign_node: Some(node), ..plan }
     }
 
     pub(super) fn long(seed: u64) -> Self {
@@ -176,6 +187,7 @@ impl Plan {
             is_healthy,
             is_of_tenant: false,
             unresponsive_member: None,
+            foreign_node: None,
         }
     }
 

@@ -79,6 +79,8 @@ impl Cluster {
             Receiver::OnlyFrom(_) => (longest, later(None), None),
         };
         let receiver = RECEIVERS.iter().position(|name| **name == *attempt.receiver).expect("it is configured");
+        // The foreign node has a receiver of its own, which the checker does not count.
+        let receiver = if self.plan.foreign_node == Some(node) { RECEIVERS.len() } else { receiver };
         let group = attempt.message.group_labels.get_or_empty("group").parse().expect("as it was made");
         let firing: BTreeMap<_, _> =
             attempt.message.firing.iter().map(|it| (number(&it.labels), it.starts_at)).collect();

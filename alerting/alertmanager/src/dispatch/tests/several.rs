@@ -165,6 +165,36 @@ fn an_alert_may_fire_again_when_only_some_nodes_remember_it() {
 }
 
 #[test]
+fn a_rolling_change_of_a_receiver_notifies_once_for_each_setting_and_then_shares_again() {
+    let changed = active_config(&CONFIG.replace("http://b", "http://c"));
+    for first in 0..NODES {
+        let mut nodes = TestCluster::new();
+        let mut counts = Vec::new();
+        while nodes.now < 900 {
+            match nodes.now {
+                20 => nodes.post(0, 20, 2000),
+                400 => nodes.post(0, 20, 400),
+                600 => nodes.post(0, 600, 2000),
+                _ => {}
+            }
+            for node in 0..NODES {
+                let reloads_at = if node == first { 10 } else { 200 + node as i64 * 10 };
+                if nodes.now == reloads_at {
+                    let ctx = nodes.context(node);
+                    nodes.nodes[node].apply(changed.clone(), &ctx);
+                }
+            }
+
+            nodes.pass_a_second();
+            if matches!(nodes.now, 40 | 590 | 900) {
+                counts.push(nodes.notified.len());
+            }
+        }
+        assert_eq!(counts, [2, 2, 3], "{first} was first: {:?}", nodes.notified);
+    }
+}
+
+#[test]
 fn a_group_that_others_knew_first_goes_by_its_route() {
     for late in 0..NODES {
         let posted_to = usize::from(late == 0);

@@ -19,7 +19,7 @@ pub(super) fn differences(cluster: &Cluster) -> Vec<String> {
             let is_notified = entry.as_ref().is_some_and(|entry| !entry.notified.is_empty());
             (entry, node.dispatcher.schedule_of(&key).filter(|_| is_notified).map(rhythm))
         };
-        let logs: Vec<_> = cluster.nodes.values().map(of).collect();
+        let logs: Vec<_> = cluster.sharing_nodes().map(of).collect();
         if logs.windows(2).any(|pair| pair[0] != pair[1]) {
             violations.push(format!("nodes differ at the end: {logs:?}"));
         }

@@ -29,6 +29,7 @@ mod log_hashes;
 mod member_prober;
 mod messages;
 mod options;
+mod own_configuration;
 mod peer_service;
 mod replicas;
 mod report_collector;
@@ -76,6 +77,7 @@ use report_collector::ReportCollector;
 use stop_leases::StopLeases;
 
 pub use options::{MemberOptions, MemberTimes, Phase};
+pub use own_configuration::{OwnConfiguration, ReadDigest};
 pub use stop_leases::STOP_LEASE_MAX;
 pub use store_proof::{ReadStoreProof, StoreProof};
 
@@ -114,6 +116,7 @@ pub struct Member {
     network: Arc<Network>,
     book: Arc<AddressBook>,
     flags: BootstrapFlags,
+    configuration: Option<Arc<OwnConfiguration>>,
     is_query_node: bool,
     gatherer: Arc<ReportCollector>,
     stop_leases: Arc<StopLeases>,
@@ -185,6 +188,7 @@ impl Member {
                 network,
                 book,
                 flags: options.flags.clone(),
+                configuration: options.configuration.clone(),
                 is_query_node: options.is_query_node,
                 gatherer,
                 stop_leases,
@@ -353,6 +357,9 @@ impl Member {
                 let listed = self.flags.initial_nodes.iter().cloned();
                 let peers = listed.chain(known.members.into_values()).chain(self.book.take_callers()).collect();
                 let mut survey = survey::survey(&self.network, &me, peers).await;
+                if let Some(configuration) = &self.configuration {
+                    configuration.screen(&mut survey, cluster.as_deref()).await;
+                }
                 survey.responses.push(me);
 
                 let best = survey.best_cluster();

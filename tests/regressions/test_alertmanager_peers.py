@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from alerts import PATIENCE, Receiver, addresses, alert, cluster_status, from_now, get, log, post, serving, start, start_pair
-from alerts import wait_for_cluster, webhook
+from alerts import config, wait_for_cluster, webhook
 from servers import eventually
 
 
@@ -161,6 +161,19 @@ def test_a_member_with_another_receiver_takes_no_notification_away(pharos, group
             receiver.wait_until_notified(name, "firing")
             foreign.wait_until_notified(name, "firing")
         assert len(receiver.requests) == len(names)
+
+
+def test_a_node_without_a_label_joins_only_once_it_has_the_same_configuration(pharos, group, receiver):
+    """The release joined whichever cluster a stale peer address led to."""
+    own, other = addresses(2)
+    member = start(group, pharos, webhook(receiver), listen=own).ready()
+    stranger = start(group, pharos, config("webhook", {"url": f"{receiver.url}/other"}), f"--cluster.peer={own}", listen=other).ready()
+    nodes = [member, stranger]
+    eventually("both nodes have met", lambda: all("has another configuration" in log(node) for node in nodes), PATIENCE)
+    assert [len(cluster_status(node)["peers"]) for node in nodes] == [1, 1]
+
+    (stranger.folder / "config").write_text(webhook(receiver))
+    wait_for_cluster(nodes)
 
 
 def test_an_invalid_retention_is_reported_under_the_name_of_its_flag(pharos, group, receiver):

@@ -33,6 +33,7 @@ use file::RawConfig;
 use pharos_yaml::decode::{Dialect, UnknownKeys, decode};
 use print::{ToYamlValue, YamlValue};
 
+pub use digest::file_digest;
 pub(crate) use files::FREE_FORM_KEYS;
 pub use global::Global;
 pub use host_port::HostPort;

@@ -31,6 +31,8 @@ pub struct Introduction {
     /// The metadata revision that `members` and `removed` come from. Within one cluster, the higher revision is the
     /// more recent.
     pub revision: u64,
+    /// A digest of the configuration file, in the response of a node that is only an Alertmanager.
+    pub configuration: Option<u64>,
 }
 
 /// Handles probes and join requests, which are served before the caller is authenticated as a member.
@@ -59,6 +61,7 @@ impl Introduction {
             cluster: self.cluster.clone(),
             removed: self.removed.iter().map(|node| node.0).collect(),
             revision: self.revision,
+            configuration: self.configuration,
             members: self
                 .members
                 .iter()
@@ -83,6 +86,7 @@ impl Introduction {
             members: wire.members.into_iter().map(|member| (NodeId(member.node), member.address)).collect(),
             removed: wire.removed.into_iter().map(NodeId).collect(),
             revision: wire.revision,
+            configuration: wire.configuration,
         })
     }
 }

@@ -172,6 +172,7 @@ impl JoinHandler for Script {
             members: vec![(NodeId(2), "127.0.0.1:2".to_owned())],
             removed: vec![NodeId(3)],
             revision: 9,
+            configuration: Some(7),
         }
     }
 

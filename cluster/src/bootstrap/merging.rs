@@ -1,7 +1,7 @@
 //! Bootstrapping for nodes that hold no samples, and that may each list any peers, as Alertmanagers do.
 //!
 //! Such a node does not wait long for a missing peer, so several clusters with one name can arise. When they meet, the
-//! nodes of the lower-ranking one move to the other. Nothing here is needed for safety: a wrong decision costs a move.
+//! nodes of the lower-ranking one move to the other. A wrong ranking costs only a move.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -27,6 +27,24 @@ pub struct Survey {
 type Rank<'a> = (usize, Reverse<&'a str>);
 
 impl Survey {
+    /// Removes the responses of strangers, and returns their addresses. These are the fresh nodes that lack this node's
+    /// `configuration`, and the members of other clusters than `cluster` in which no responding member has it.
+    pub fn remove_strangers(&mut self, configuration: u64, cluster: Option<&str>) -> BTreeSet<String> {
+        let is_stranger = |peer: &&Introduction| {
+            let theirs: Vec<u64> = match peer.cluster.as_deref() {
+                Some(id) if Some(id) == cluster => return false,
+                Some(id) => self.members_of(id).filter_map(|member| member.configuration).collect(),
+                None => peer.configuration.into_iter().collect(),
+            };
+            // Release 0.3.0 announces none, and its nodes must be replaceable by fresh ones during the upgrade.
+            !theirs.is_empty() && !theirs.contains(&configuration)
+        };
+        let strangers: BTreeSet<_> = self.responses.iter().filter(is_stranger).map(|it| it.address.clone()).collect();
+
+        self.responses.retain(|it| !strangers.contains(&it.address));
+        strangers
+    }
+
     /// Returns the responding members of the highest-ranking cluster that has a quorum, which it needs to admit a node.
     pub fn best_cluster(&self) -> Vec<&Introduction> {
         let ids: BTreeSet<&str> = self.responses.iter().filter_map(|it| it.cluster.as_deref()).collect();
@@ -82,6 +100,7 @@ mod tests {
             members: members.iter().map(|id| (NodeId(*id), id.to_string())).collect(),
             removed: Vec::new(),
             revision: 1,
+            configuration: None,
         }
     }
 
@@ -102,6 +121,29 @@ mod tests {
             assert_eq!((0..100).find(|second| at(*second) == Decision::Bootstrap), bootstraps_at, "{survey:?}");
             assert_eq!(matches!(at(0), Decision::Join { .. }), bootstraps_at.is_none(), "{survey:?}");
         }
+    }
+
+    #[test]
+    fn a_cluster_is_foreign_unless_a_member_has_the_same_configuration() {
+        let with = |configuration: Option<u64>, id: u64, cluster: &str| Introduction {
+            configuration,
+            ..response(id, cluster, &[])
+        };
+        let mut survey = Survey {
+            responses: vec![
+                with(Some(8), 1, "own"),
+                with(Some(7), 2, "changing"),
+                with(Some(8), 3, "changing"),
+                with(None, 4, "released"),
+                with(Some(7), 5, ""),
+                with(Some(8), 6, ""),
+                with(Some(8), 7, "foreign"),
+                with(None, 8, "foreign"),
+            ],
+            silent: Vec::new(),
+        };
+        assert_eq!(Vec::from_iter(survey.remove_strangers(7, Some("own"))), ["6", "7", "8"]);
+        assert_eq!(survey.responses.iter().map(|it| it.node.0).collect::<Vec<_>>(), [1, 2, 3, 4, 5]);
     }
 
     #[test]

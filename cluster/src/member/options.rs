@@ -13,7 +13,7 @@ use pharos_rpc::tls::Security;
 use pharos_rpc::transport::Transport;
 use tokio::sync::watch;
 
-use super::ReadStoreProof;
+use super::{OwnConfiguration, ReadStoreProof};
 use crate::agreed_clock::AgreedClock;
 use crate::bootstrap::{BootstrapFlags, WaitReason};
 use crate::controller::ControllerLimits;
@@ -51,6 +51,8 @@ pub struct MemberOptions {
     pub embedder: Arc<dyn Service>,
     /// Called before each join request.
     pub read_store_proof: ReadStoreProof,
+    /// The configuration that is compared with those of peers. It is used only with [`MemberTimes::alone_after`].
+    pub configuration: Option<Arc<OwnConfiguration>>,
     /// Seed for all jitter.
     pub seed: u64,
     /// Receives the startup phase, including what the startup is waiting for.

@@ -15,7 +15,7 @@ use super::address_book::{AddressBook, KnownMembers};
 use super::clocks::Time;
 use super::messages::{self, Application, JoinOutcome, JoinRequest, JoinResponse, rejected};
 use super::store_proof::{Verdict, judge};
-use super::{link_monitor, report_collector, step_executor};
+use super::{OwnConfiguration, link_monitor, report_collector, step_executor};
 use crate::agreed_clock::AgreedClock;
 use crate::bootstrap::BootstrapFlags;
 use crate::meta::{MemberChange, NodeSpec};
@@ -27,6 +27,7 @@ use crate::service::GroupService;
 pub(super) struct PeerService {
     pub(super) own: NodeId,
     pub(super) flags: BootstrapFlags,
+    pub(super) configuration: Option<Arc<OwnConfiguration>>,
     pub(super) book: Arc<AddressBook>,
     pub(super) groups: Arc<GroupService>,
     pub(super) application: Arc<dyn Service>,
@@ -49,6 +50,7 @@ impl PeerService {
 impl JoinHandler for PeerService {
     fn introduction(&self) -> Introduction {
         let mut introduction = introduction_of(&self.flags, self.own, self.cluster.get().cloned());
+        introduction.configuration = self.configuration.as_ref().map(|configuration| configuration.digest());
         if introduction.cluster.is_some() {
             let KnownMembers { revision, members, removed } = self.book.known();
             introduction.revision = revision;
@@ -142,7 +144,7 @@ impl Service for PeerService {
     }
 }
 
-/// Builds the description of itself that a node returns to a probe, without the member lists.
+/// Builds the description of itself that a node returns to a probe, without the member lists and the configuration.
 pub(super) fn introduction_of(flags: &BootstrapFlags, node: NodeId, cluster: Option<String>) -> Introduction {
     Introduction {
         process: flags.process,
@@ -154,6 +156,7 @@ pub(super) fn introduction_of(flags: &BootstrapFlags, node: NodeId, cluster: Opt
         members: Vec::new(),
         removed: Vec::new(),
         revision: 0,
+        configuration: None,
     }
 }
 

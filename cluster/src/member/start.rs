@@ -151,6 +151,7 @@ async fn start_once(
     let front = Arc::new(PeerService {
         own,
         flags: options.flags.clone(),
+        configuration: options.configuration.clone(),
         book: Arc::clone(&book),
         groups: Arc::clone(&groups),
         application: Arc::clone(&options.embedder),
@@ -320,7 +321,10 @@ impl MemberStarter<'_> {
         let flags = self.flags;
         let OwnState::Member { cluster, name, .. } = state else {
             let me = introduction_of(flags, self.own, None);
-            let survey = survey(self.network, &me, flags.initial_nodes.iter().cloned().collect()).await;
+            let mut survey = survey(self.network, &me, flags.initial_nodes.iter().cloned().collect()).await;
+            if let Some(configuration) = &self.options.configuration {
+                configuration.screen(&mut survey, None).await;
+            }
             return Ok(merging::decide(flags, &survey, begun.elapsed(), alone_after));
         };
 

@@ -135,6 +135,7 @@ impl TestCluster {
             security: Security::PlainOnLoopback,
             certificates: None,
             read_store_proof: Arc::new(|| Box::pin(async { StoreProof::Unclaimed })),
+            configuration: None,
             transport: Arc::new(self.memory.clone()),
             rpc: RpcOptions::default(),
             rpc_metrics: RpcMetrics::register(&Registry::new()).unwrap(),

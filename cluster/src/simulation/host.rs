@@ -302,6 +302,7 @@ impl SimHost {
             security: Security::Plain,
             certificates: None,
             read_store_proof: Arc::new(|| Box::pin(async { crate::member::StoreProof::Unclaimed })),
+            configuration: None,
             transport: Arc::new(Wire { has_expired: Arc::clone(&self.0.certificate_has_expired) }),
             rpc: RpcOptions { silence_max: ms(2500), ..RpcOptions::default() },
             rpc_metrics: RpcMetrics::register(&self.0.state.lock().rpc_metrics).expect("a new registry has no metrics"),

@@ -65,6 +65,10 @@ pub struct NodeConfig {
     pub is_only_alertmanager: bool,
     /// How long such a node waits for its peers when it first starts. Other nodes wait without a limit.
     pub alone_after: Option<Duration>,
+    /// The configuration file of such a node, which its peers compare with theirs.
+    pub compared_file: Option<PathBuf>,
+    /// Whether the node joins only a cluster in which a member has the same `compared_file`.
+    pub joins_only_same_file: bool,
 }
 
 impl NodeConfig {

@@ -26,6 +26,7 @@ const RENAMED: [(&str, &str); 2] = [("config.file", CONFIG_FILE), ("data.retenti
 /// The flags that take Go durations such as `1.5h`.
 const DURATIONS: [&str; 3] = ["data.retention", ALERTS_GC_INTERVAL, SETTLE_TIMEOUT];
 const START_DELAY: &str = "dispatch.start-delay";
+const LABEL: &str = "cluster.label";
 const PEERS: &str = "cluster.peer";
 const LISTEN: &str = "cluster.listen-address";
 const ADVERTISE: &str = "cluster.advertise-address";
@@ -80,7 +81,12 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
         kind: Kind::Repeated("HOST:PORT"),
         ..text(PEERS, "", "", "Address of a node of the cluster, or a DNS name of several. Repeatable.")
     },
-    text("cluster.label", "NAME", "alertmanager", "Name of the cluster, the same on all of its nodes."),
+    text(
+        LABEL,
+        "NAME",
+        "alertmanager",
+        "Name of the cluster, the same on all of its nodes. Without it or a gossip secret, a node joins only peers with the same configuration file.",
+    ),
     text(
         SETTLE_TIMEOUT,
         "DURATION",
@@ -192,7 +198,7 @@ impl ServerFlags {
         let has_tls = !given[TLS_CERT].is_empty();
         let ip = if has_tls { None } else { peers::ip_towards(&given[PEERS]) };
         let own = OwnAddress { listen: &given[LISTEN], advertise: &given[ADVERTISE], host_name, ip };
-        let cluster = peers::cluster(&own, &given[PEERS], listens, &given["cluster.label"], has_tls);
+        let cluster = peers::cluster(&own, &given[PEERS], listens, &given[LABEL], has_tls);
         texts.extend(cluster.into_iter().map(|(name, text)| (name.to_owned(), text)));
 
         // The nodes have no data files to share, so each uses a local store.
@@ -205,6 +211,11 @@ impl ServerFlags {
         flags.node.is_only_alertmanager = true;
         flags.node.has_default_retention = false;
         flags.node.alone_after = Some(flags.alertmanager.settle_timeout.min(PEER_WAIT_MAX));
+
+        let has_label = matches.contains_id(LABEL) && !given[LABEL].is_empty();
+        let has_secret = !given["cluster.gossip-secret-file"].is_empty();
+        flags.node.compared_file = flags.alertmanager.config_file.clone();
+        flags.node.joins_only_same_file = !has_label && !has_secret;
         Ok(flags)
     }
 }
@@ -304,6 +315,20 @@ mod tests {
         assert_eq!((cluster.name.as_str(), cluster.listen.as_str()), ("alertmanager", "0.0.0.0:9094"));
         assert_eq!(cluster.initial_nodes, ["a:9094", "b:9094", "c:9094"]);
         assert!(cluster.allow_plaintext);
+    }
+
+    #[test]
+    fn only_a_label_or_a_secret_lets_a_node_join_another_configuration() {
+        for (flag, joins_only_same_file) in [
+            ("--log.level=info", true),
+            ("--cluster.label=", true),
+            ("--cluster.label=alertmanager", false),
+            ("--cluster.gossip-secret-file=secret", false),
+        ] {
+            let node = parse(&["--cluster.peer=b:9094", "--cluster.advertise-address=a:9094", flag]).unwrap().node;
+            assert_eq!(node.compared_file, Some(PathBuf::from("alertmanager.yml")));
+            assert_eq!(node.joins_only_same_file, joins_only_same_file, "{flag}");
+        }
     }
 
     #[test]

@@ -62,6 +62,8 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         query_store_bytes_max: read.bytes_unless_zero("query.max-store-bytes")?,
         is_only_alertmanager: false,
         alone_after: None,
+        compared_file: None,
+        joins_only_same_file: false,
     })
 }
 

@@ -10,7 +10,7 @@ use pharos_cluster::agreed_clock::AgreedClock;
 use pharos_cluster::bootstrap::BootstrapFlags;
 use pharos_cluster::checkpoint::CheckpointPolicy;
 use pharos_cluster::controller::ControllerLimits;
-use pharos_cluster::member::{Member, MemberOptions, MemberTimes, Phase, ReadStoreProof, StoreProof};
+use pharos_cluster::member::{Member, MemberOptions, MemberTimes, OwnConfiguration, Phase, ReadStoreProof, StoreProof};
 use pharos_cluster::metrics::{ControllerMetrics, Metrics};
 use pharos_cluster::node::{self as cluster, ClusterOptions, NewIds, NodeDir, NodeOptions, OpenPartition};
 use pharos_cluster::proposer::ProposerOptions;
@@ -33,6 +33,7 @@ use prometheus::Registry;
 use tokio::sync::watch;
 use tracing::warn;
 
+use crate::peers::configuration_digest;
 use crate::peers::formation::Formation;
 
 /// Maximum time to wait for the Raft groups to have leaders. A standalone node elects itself immediately.
@@ -145,6 +146,10 @@ impl ClusterOpener<'_> {
 
     fn member_options(&self, of_cluster: &ClusterConfig) -> Result<MemberOptions, OpenError> {
         let seed = self.host.random_u64()?;
+        let configuration = self.config.compared_file.clone().map(|file| {
+            Arc::new(OwnConfiguration::new(configuration_digest::reader(file), self.config.joins_only_same_file))
+        });
+
         Ok(MemberOptions {
             flags: BootstrapFlags {
                 name: of_cluster.name.clone(),
@@ -170,6 +175,7 @@ impl ClusterOpener<'_> {
             gossip: self.gossip(of_cluster)?,
             embedder: Arc::clone(&self.application),
             read_store_proof: store_proof_reader((self.open_store)()?.for_health_checks()),
+            configuration,
             seed,
             start_phase: self.phase.clone(),
         })

@@ -30,6 +30,12 @@ pub(super) fn of_receivers(text: &str, receivers: &[Receiver]) -> Result<BTreeMa
     Ok(receivers.iter().map(|receiver| receiver.name.clone()).zip(digests).collect())
 }
 
+/// Returns the digest of a whole configuration, or `None` if it is not valid YAML.
+pub fn file_digest(text: &str) -> Option<u64> {
+    let (written, _): (Value, bool) = decode(text, Dialect::V2, UnknownKeys::Ignored).ok()?;
+    Some(of_value(&written))
+}
+
 /// The result must be the same in all releases, or nodes send duplicates during an upgrade.
 fn of_value(value: &Value) -> u64 {
     match value {
@@ -78,6 +84,7 @@ fn hash(kind: u8, content: impl Iterator<Item = u8>) -> u64 {
 mod tests {
     use std::path::Path;
 
+    use super::file_digest;
     use crate::config::Config;
     use crate::matcher::Grammar;
 
@@ -110,6 +117,18 @@ receivers:
             ("{receiver: team}", "{receiver: other}", true),
         ] {
             assert_eq!(of_team(&FILE.replace(old, new), "") == of_team(FILE, ""), is_same, "{new}");
+        }
+    }
+
+    #[test]
+    fn the_digest_of_a_file_covers_routes_and_secrets_but_no_comment_or_password() {
+        for (old, new, is_same) in [
+            ("{receiver: team}", "{receiver: other}", false),
+            ("routing_key: one", "routing_key: two", false),
+            ("first", "second", true),
+            ("receivers:", "# A comment.\nreceivers:", true),
+        ] {
+            assert_eq!(file_digest(&FILE.replace(old, new)) == file_digest(FILE), is_same, "{new}");
         }
     }
 

@@ -18,6 +18,7 @@ fn fresh(node: NodeId) -> Introduction {
         members: Vec::new(),
         removed: Vec::new(),
         revision: 0,
+        configuration: None,
     }
 }
 

@@ -82,6 +82,8 @@ def test_ended_series_do_not_count_against_a_limit(group, pharos, limit):
     markers = b"".join(series("metric_0", [at + 1], STALE, pod=labels["pod"]) for labels in extra)
     assert send(server, markers + pods(0, at + 1, STALE, 10, 1) + pods(1, at + 1, 1.0, 10, 1)) == (204, b"")
     assert send(server, pods(2, at + 2, 1.0, 1, 1))[0] == 400
+    # Release 0.3.0 refused this too, so that the death of a new target never paged.
+    assert send(server, b"".join(series("up", [at + 2], 0.0, instance=f"new-{n}") for n in range(11))) == (204, b"")
 
 
 def test_the_stale_series_threshold_releases_series(group, pharos):

@@ -8,6 +8,7 @@ pub mod ha_log;
 pub mod pushgateway;
 pub mod refusals;
 pub mod remote_write;
+mod reserve;
 pub mod router;
 pub mod sample_rates;
 pub mod series_limit;

@@ -40,6 +40,7 @@ use tokio::time::Instant;
 
 use crate::append_health::AppendHealth;
 use crate::guard::MemoryGuard;
+use crate::reserve::with_reserve;
 use crate::sample_rates::WriteRates;
 use crate::series_limit::Ledger;
 use handles::handle;
@@ -177,10 +178,14 @@ impl WriteRouter {
     fn record_rules(&self, batch: &SampleBatch, selection: &Selection, routing: &TenantRouting) -> RecordRules {
         let may_be_any_age = batch.may_be_any_age || selection.may_be_any_age;
         let window_ms = if may_be_any_age { i64::MAX } else { self.window_ms_of(&batch.tenant) };
+        let mut series_max = self.limits.load().of(&batch.tenant).saturating_mul(self.copies(routing));
+        if selection.uses_reserve {
+            series_max = u32::try_from(with_reserve(u64::from(series_max))).unwrap_or(u32::MAX);
+        }
         let limits = AppendLimits {
             out_of_order_window_ms: if batch.in_order_only { 0 } else { window_ms },
             max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
-            series_max: self.limits.load().of(&batch.tenant).saturating_mul(self.copies(routing)),
+            series_max,
         };
 
         let has_delta_ids = !batch.delta_ids.known.is_empty() || !batch.delta_ids.fresh.is_empty();

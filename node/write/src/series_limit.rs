@@ -12,6 +12,8 @@ use pharos_model::TenantId;
 use pharos_model::labels::USAGE_METRIC;
 use serde::{Deserialize, Serialize};
 
+use crate::reserve::{is_of_alerting, with_reserve};
+
 /// An older count admits nothing, so grants need to be remembered only for this long after their end.
 const COUNT_AGE_MAX: Duration = Duration::from_secs(5);
 /// A node's share of the headroom is at least this part of the limit, and at least this many series. That bounds the
@@ -30,6 +32,14 @@ impl GlobalLimits {
     pub fn times(self, factor: u64) -> Self {
         let raised = |limit: Option<u64>| limit.map(|limit| limit.saturating_mul(factor));
         Self { series: raised(self.series), series_per_metric: raised(self.series_per_metric) }
+    }
+
+    /// Returns the limits for new series of a metric, including its reserve if it has one.
+    fn for_metric(self, metric: &str) -> Self {
+        if !is_of_alerting(metric) {
+            return self;
+        }
+        Self { series: self.series.map(with_reserve), series_per_metric: self.series_per_metric.map(with_reserve) }
     }
 }
 
@@ -91,8 +101,10 @@ impl Ledger {
 
         let mut verdicts = Vec::new();
         for metric in series {
-            let Usage { limits, counts, .. } = usage;
-            let of_tenant = usage.judge(limits.series, Some(counts.series), uncounted.series + admitted.series);
+            let Usage { counts, .. } = usage;
+            let limits = usage.limits.for_metric(metric);
+            let counted = usage.counted_against(metric);
+            let of_tenant = usage.judge(limits.series, Some(counted), uncounted.series + admitted.series);
             let in_flight = uncounted.of(metric) + admitted.of(metric);
             let of_metric = usage.judge(limits.series_per_metric, counts.metrics.get(metric).copied(), in_flight);
             let verdict = at_best.max(of_tenant).max(of_metric);
@@ -124,6 +136,15 @@ impl Ledger {
 }
 
 impl Usage {
+    /// Returns the count by which the tenant's limit judges a new series. A metric with a reserve counts the series of
+    /// other metrics only up to the limit, so that neither an excess of those nor a storm of alerts uses it up.
+    fn counted_against(&self, metric: &str) -> u64 {
+        match self.limits.series.filter(|_| is_of_alerting(metric)) {
+            Some(limit) => self.counts.series.min(limit.saturating_add(self.counts.of(metric))),
+            None => self.counts.series,
+        }
+    }
+
     fn judge(&self, limit: Option<u64>, counted: Option<u64>, in_flight: u64) -> Verdict {
         let Some(limit) = limit else { return Verdict::Admit };
         let Some(counted) = counted else { return Verdict::Wait };

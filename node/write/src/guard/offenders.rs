@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
 use std::time::Duration;
 
-use super::report::{
-    ALL_FROM, Load, METRICS_FROM, METRICS_UNTIL, Offender, Offenders, TENANTS_FROM, TENANTS_UNTIL, is_essential,
-};
+use super::report::{ALL_FROM, Load, METRICS_FROM, METRICS_UNTIL, Offender, Offenders, TENANTS_FROM, TENANTS_UNTIL};
+use crate::reserve::is_essential;
 
 /// Recorded growth is halved at this interval, so that it reflects about the last hour.
 const HALF_LIFE: Duration = Duration::from_secs(30 * 60);

@@ -8,9 +8,8 @@ use std::collections::BTreeSet;
 
 use pharos_model::{NodeId, TenantId, TimestampMs};
 
-use super::report::{
-    ALL_FROM, Ending, Load, METRICS_FROM, METRICS_UNTIL, Offender, Offenders, Report, TENANTS_UNTIL, is_essential,
-};
+use super::report::{ALL_FROM, Ending, Load, METRICS_FROM, METRICS_UNTIL, Offender, Offenders, Report, TENANTS_UNTIL};
+use crate::reserve::is_essential;
 
 /// The ceilings of a node's partitions together let it reach this part of its budget, just past the first refusals.
 const CEILING_MIN: f64 = 0.83;

@@ -17,11 +17,6 @@ pub(super) const TENANTS_UNTIL: f64 = 0.85;
 /// The part of the budget that ended series must take to be released. Releasing fewer would cost many small files.
 const ENDED_MIN: f64 = 0.03;
 
-/// Returns whether alerting depends on new series of this metric, so that they are accepted when others are not.
-pub(super) fn is_essential(metric: &str) -> bool {
-    matches!(metric, "up" | "ALERTS" | "ALERTS_FOR_STATE") || metric.starts_with("pharos_memory_")
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Report {
     /// The node's budget for heads.

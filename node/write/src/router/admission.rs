@@ -22,6 +22,7 @@ use super::routing::TenantRouting;
 use super::split::Selection;
 use super::{RETRY_AFTER, WriteRouter, scan_batch};
 use crate::guard::{MemoryGuard, Plan, Scope};
+use crate::reserve::is_of_alerting;
 use crate::series_limit::Verdict;
 
 /// Maximum time for which a batch waits for higher ceilings or for headroom. The sender is then asked to retry. For a
@@ -85,7 +86,7 @@ impl WriteRouter {
             let proposed = pending.iter().filter(|is_pending| **is_pending).count();
             let ceilings = (0..usize::from(self.cluster.partitions())).map(|at| plan.ceiling(at)).collect();
             let selection = Selection { fresh: Some(pending), is_repeat, ceilings, ..Selection::default() };
-            let mut delayed = self.propose(batch, route, selection, outcome).await?;
+            let mut delayed = self.propose_with_reserve(batch, route, selection, outcome).await?;
             drop(grant);
             if !batch.is_retried && delayed.len() < proposed {
                 deadline = Instant::now() + DELAY_MAX;
@@ -125,6 +126,27 @@ impl WriteRouter {
             (pending, is_repeat) = (vec![false; batch.fresh.len()], true);
             delayed.into_iter().chain(waiting).for_each(|at| pending[at] = true);
         }
+    }
+
+    /// Proposes the selected samples as [`Self::propose`] does. The limit of a partition is applied with the Raft log
+    /// and knows no metrics, so the series of alerting that it refuses are proposed again with a higher one.
+    async fn propose_with_reserve(
+        &self,
+        batch: &Arc<SampleBatch>,
+        route: &Route,
+        selection: Selection,
+        outcome: &mut AppendOutcome,
+    ) -> Result<Vec<usize>, AppendError> {
+        let from = outcome.rejected.len();
+        let ceilings = selection.ceilings.clone();
+        let mut delayed = self.propose(batch, route, selection, outcome).await?;
+
+        if let Some(fresh) = take_refused_of_alerting(batch, outcome, from) {
+            let again =
+                Selection { fresh: Some(fresh), is_repeat: true, ceilings, uses_reserve: true, ..Selection::default() };
+            delayed.extend(Box::pin(self.propose(batch, route, again, outcome)).await?);
+        }
+        Ok(delayed)
     }
 
     /// Refuses the samples that have waited too long for memory, and those that have waited for a series limit.
@@ -200,6 +222,23 @@ impl WriteRouter {
         }
         Ok(Admission { refused, held, waiting, grant })
     }
+}
+
+/// Withdraws the rejections, from index `from` on, of the series of alerting that have met a series limit. Returns
+/// whether each fresh sample is among them, or `None` if none is.
+fn take_refused_of_alerting(batch: &SampleBatch, outcome: &mut AppendOutcome, from: usize) -> Option<Vec<bool>> {
+    let mut taken: Option<Vec<bool>> = None;
+    for (position, reason) in outcome.rejected.split_off(from) {
+        if reason == RejectReason::SeriesLimit
+            && let SamplePosition::Fresh(at) = position
+            && batch.fresh[at].labels.metric_name().is_some_and(is_of_alerting)
+        {
+            taken.get_or_insert_with(|| vec![false; batch.fresh.len()])[at] = true;
+        } else {
+            outcome.rejected.push((position, reason));
+        }
+    }
+    taken
 }
 
 fn has_markers(batch: &SampleBatch) -> bool {

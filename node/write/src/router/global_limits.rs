@@ -12,6 +12,7 @@ use super::WriteRouter;
 use super::candidates::Candidate;
 use super::routing::TenantRouting;
 use crate::guard::MemoryGuard;
+use crate::reserve::ALERTING_METRICS;
 use crate::series_limit::{GlobalLimits, Grant, Usage, Verdict};
 
 /// A count takes no more metrics once their names have this size. The others wait for the next count.
@@ -44,6 +45,7 @@ impl WriteRouter {
     ) -> Usage {
         let mut metrics = if limits.series_per_metric.is_some() { metric_names(batch, series) } else { Vec::new() };
         metrics.push(USAGE_METRIC.to_owned());
+        metrics.extend(ALERTING_METRICS.map(str::to_owned));
         let nodes = self.cluster.meta().topology().latest().current_members().count() as u64;
         let partitions = routing.newest_layout().partitions().collect();
         let counted_at = self.clock.monotonic();

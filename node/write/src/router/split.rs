@@ -59,6 +59,8 @@ pub(super) struct Selection {
     pub times: Option<TimeRange>,
     /// Whether the included samples are accepted at any age, even if those of the batch are not.
     pub may_be_any_age: bool,
+    /// Whether the included series may use the reserve of the per-partition series limit.
+    pub uses_reserve: bool,
 }
 
 impl Selection {

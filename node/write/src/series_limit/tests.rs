@@ -54,3 +54,29 @@ fn usage_series_and_the_others_take_no_room_from_each_other() {
     assert_eq!(counts.competing_with([USAGE_METRIC].into_iter()), 70);
     assert_eq!(counts.competing_with(["a", USAGE_METRIC].into_iter()), 70);
 }
+
+#[test]
+fn each_metric_of_alerting_has_a_bounded_reserve_that_others_cannot_use_up() {
+    for (series, up, alerts, expected) in [
+        (1000, 200, 0, [Refuse, Admit, Admit]),
+        (1100, 300, 0, [Refuse, Refuse, Admit]),
+        (1100, 5, 100, [Refuse, Admit, Refuse]),
+        (5000, 99, 100, [Refuse, Admit, Refuse]),
+    ] {
+        let mut usage = usage(series, 1, SECOND);
+        usage.counts.metrics = [("up".to_owned(), up), ("ALERTS".to_owned(), alerts)].into();
+        let metrics = ["pharos_memory_any", "up", "ALERTS"].into_iter();
+        let (verdicts, _) = Ledger::default().decide(&TenantId::anonymous(), &usage, metrics, SECOND);
+        assert_eq!(verdicts, expected, "{usage:?}");
+    }
+}
+
+#[test]
+fn the_limit_per_metric_has_a_reserve_too() {
+    let mut usage = usage(0, 1, SECOND);
+    usage.limits = GlobalLimits { series: None, series_per_metric: Some(2000) };
+    usage.counts.metrics = [("m".to_owned(), 2000), ("up".to_owned(), 2199), ("ALERTS".to_owned(), 2200)].into();
+    let (verdicts, _) =
+        Ledger::default().decide(&TenantId::anonymous(), &usage, ["m", "up", "ALERTS"].into_iter(), SECOND);
+    assert_eq!(verdicts, [Refuse, Admit, Refuse]);
+}

@@ -94,6 +94,31 @@ async fn series_that_exist_or_that_the_guard_refuses_take_no_headroom() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_kinds_of_limits_have_a_bounded_reserve_for_alerting() {
+    let of_one_target = |metric: &str, id: usize| {
+        let id = id.to_string();
+        sample(&LabelSet::from_pairs([("__name__", metric), ("job", "j"), ("instance", "i"), ("id", &id)]), NOW_MS)
+    };
+    for is_global in [true, false] {
+        let (bench, _guard) = Bench::guarded(Some(2)).await;
+        if !is_global {
+            bench.router.set_series_limits(SeriesLimits { default: Some(2), ..SeriesLimits::default() });
+        }
+        bench.append(vec![of_one_target("m", 0), of_one_target("m", 1)]).await.unwrap();
+
+        let fresh = ["up", "m", "ALERTS", "ALERTS_FOR_STATE"].map(|metric| of_one_target(metric, 2));
+        let outcome = bench.append(fresh.into()).await.unwrap();
+        assert_eq!(rejections(&outcome), [STORED, LIMIT, STORED, STORED], "{is_global}");
+
+        // Under a global limit, the series of alerts take nothing from the reserve of `up`.
+        let flood = bench.append((3..203).map(|id| of_one_target("up", id)).collect()).await.unwrap();
+        let stored = rejections(&flood).iter().filter(|reason| **reason == STORED).count();
+        assert_eq!(stored, if is_global { 99 } else { 97 });
+        bench.cluster.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_batches_fill_a_limit_exactly() {
     let (bench, _guard) = Bench::guarded(Some(25)).await;
     let batch = |metric| bench.append(samples(&(0..10).map(|id| (metric, id)).collect::<Vec<_>>(), NOW_MS));

@@ -734,6 +734,19 @@ tests:
             exp_annotations:
               summary: "a is failing to send notifications through email."
               runbook_url: /runbooks#pharosnotificationsfailing
+  - name: PharosTenantNotificationsFailing
+    interval: 1m
+    input_series:
+      - {series: 'pharos_tenant_notifications_failed_total{job="pharos", instance="a", tenant="t", integration="webhook"}', values: '0+1x600'}
+      - {series: 'pharos_tenant_notifications_failed_total{job="pharos", instance="b", tenant="t", integration="webhook"}', values: '0+1x600'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: PharosTenantNotificationsFailing
+        exp_alerts:
+          - exp_labels: {job: "pharos", tenant: "t", integration: "webhook", severity: "warning"}
+            exp_annotations:
+              summary: "Tenant t is failing to send notifications through webhook."
+              runbook_url: /runbooks#pharostenantnotificationsfailing
   - name: PharosAlertsDropped
     interval: 1m
     input_series:

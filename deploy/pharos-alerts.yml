@@ -359,6 +359,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is failing to send notifications through {{ $labels.integration }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharosnotificationsfailing"
+      - alert: PharosTenantNotificationsFailing
+        expr: sum by (job, tenant, integration) (rate(pharos_tenant_notifications_failed_total{job="pharos"}[15m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} is failing to send notifications through {{ $labels.integration }}."
+          runbook_url: "{{ $externalURL }}/runbooks#pharostenantnotificationsfailing"
       - alert: PharosAlertsDropped
         expr: sum by (instance, alertmanager) (rate(prometheus_notifications_dropped_total{job="pharos"}[5m])) > 0
         for: 5m

@@ -123,6 +123,7 @@ QUERIES = {
         ("Notifications", "ops", [(rate("alertmanager_notifications_total", "integration"), "{{integration}}")]),
         ("Failed notifications", "ops", [
             (rate("alertmanager_notifications_failed_total", "integration, reason"), "{{integration}} {{reason}}"),
+            (rate("pharos_tenant_notifications_failed_total", "tenant, integration"), "{{integration}} of {{tenant}}"),
         ]),
         ("Average notification latency", "s", [
             (average("alertmanager_notification_latency_seconds", "integration"), "{{integration}}"),

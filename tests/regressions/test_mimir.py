@@ -5,7 +5,8 @@ from urllib.parse import parse_qs, urlencode, urlsplit
 
 import pytest
 from alerts import Receiver, config, serving
-from samples import ADMIN, ONE_PARTITION, compressed, now, push_document, series
+from nodes import log_of
+from samples import ADMIN, ONE_PARTITION, compressed, metric, now, push_document, series
 from servers import WRITE_HEADERS, eventually
 
 RULES = "/prometheus/config/v1/rules"
@@ -121,6 +122,18 @@ def test_templates_have_the_functions_of_mimir(tenants):
     assert attachment["title"] == "a" and attachment["text"].startswith("https://grafana.example/explore?left=")
     query = {"datasource": {"type": "prometheus", "uid": "uid"}, "expr": expression, "instant": False, "range": True, "refId": "A"}
     assert json.loads(parse_qs(urlsplit(attachment["text"]).query)["left"][0]) == {"range": {"from": "now-1h", "to": "now"}, "queries": [query]}
+
+
+def test_a_failing_receiver_is_counted_and_logged_for_its_tenant(tenants):
+    """Release 0.3.0 counted it with the operator's own receivers, and named no tenant."""
+    [a] = tenants(a={})
+    failed = 'pharos_tenant_notifications_failed_total{integration="webhook",tenant="a"}'
+    with serving(Receiver(lambda _: (400, {}, b"no"))) as hook:
+        assert a.ask("POST", "/api/v1/alerts", {"alertmanager_config": config("webhook", {"url": hook.url})}) == (201, "")
+        a.upload("g", rules=[{"alert": "A", "expr": "vector(1)"}])
+        eventually("the failure is counted", lambda: metric(a.node, failed) > 0, 30)
+    assert metric(a.node, "alertmanager_notifications_failed_total") == 0
+    eventually("the log names the tenant", lambda: any("Notify attempt failed" in it and "tenant=a" in it for it in log_of(a.node).splitlines()), 10)
 
 
 def test_limits_bound_templates_and_the_size_of_silences(tenants):

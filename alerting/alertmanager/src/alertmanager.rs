@@ -52,7 +52,7 @@ use lock::{DispatcherLock, visiting};
 pub use notify::forward;
 use outbox::Outbox;
 use saving::WriteFailure;
-pub use sending::AttemptObserver;
+pub use sending::{AttemptObserver, Owner};
 use sending::{FailedNotification, Receiver, receivers};
 
 /// Maximum time that a request which posts alerts waits for another node to receive them.
@@ -105,6 +105,7 @@ struct Shared {
     notifies_from: Duration,
     metrics: Metrics,
     observer: Option<Arc<dyn AttemptObserver>>,
+    owner: Option<Arc<dyn Owner>>,
     /// The most recent failure for each log key. A successful notification removes it.
     failed_notifications: Mutex<HashMap<LogKey, FailedNotification>>,
     wake: Notify,
@@ -130,6 +131,8 @@ pub struct Settings {
     /// How long after its start this node sends no notifications (`--dispatch.start-delay`).
     pub start_delay: Duration,
     pub observer: Option<Arc<dyn AttemptObserver>>,
+    /// `None` for the operator's own Alertmanager.
+    pub owner: Option<Arc<dyn Owner>>,
 }
 
 impl Alertmanager {
@@ -162,6 +165,7 @@ impl Alertmanager {
             notifies_from: ctx.monotonic.saturating_add(settings.start_delay),
             metrics: settings.metrics,
             observer: settings.observer,
+            owner: settings.owner,
             failed_notifications: Mutex::default(),
             wake: Notify::new(),
             ends: AtomicBool::new(false),

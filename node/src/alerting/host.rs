@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pharos_alertmanager::alertmanager::{Alertmanager, Settings};
+use pharos_alertmanager::alertmanager::{Alertmanager, Owner, Settings};
 use pharos_alertmanager::dispatch::{ActiveConfig, Options};
 use pharos_alertmanager::mute::silence::SilenceLimits;
 use pharos_alertmanager::send::{self, SenderOptions};
@@ -17,6 +17,7 @@ use pharos_alertmanager::untrusted::Loaded;
 use pharos_model::TenantId;
 use pharos_model::supervisor::Need;
 use pharos_replica::tasks::Tasks;
+use pharos_write::sample_rates::WriteRates;
 use prometheus::Registry;
 
 use super::history::HistoryRecorder;
@@ -46,6 +47,23 @@ pub(super) struct Host {
     /// Serializes changes. It is separate from `running`, so that readers do not wait for the disk.
     applying: Mutex<()>,
     running: Mutex<Option<(AlertmanagerInstance, Tasks)>>,
+}
+
+/// Counts the failed notifications of a tenant in the metrics by tenant.
+#[derive(Debug)]
+struct TenantOwner {
+    tenant: TenantId,
+    rates: Arc<WriteRates>,
+}
+
+impl Owner for TenantOwner {
+    fn tenant(&self) -> &TenantId {
+        &self.tenant
+    }
+
+    fn count_failed(&self, integration: &'static str) {
+        self.rates.metrics.count_failed_notification(&self.tenant, integration);
+    }
 }
 
 impl HostContext {
@@ -152,6 +170,10 @@ impl Host {
             // A node that takes no lease also logs no notification, which would suppress the first real one.
             start_delay: if flags.is_dry_run { Duration::MAX } else { flags.start_delay },
             observer: self.history().map(|history| Arc::new(history) as _),
+            owner: self
+                .tenant
+                .clone()
+                .map(|tenant| Arc::new(TenantOwner { tenant, rates: node.usage().rates.clone() }) as _),
         }
     }
 

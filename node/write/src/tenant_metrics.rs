@@ -49,6 +49,7 @@ pub struct TenantMetrics {
     query_seconds: CounterVec,
     refused_samples: IntCounterVec,
     refused_requests: IntCounterVec,
+    failed_notifications: IntCounterVec,
     limit: GaugeVec,
     limit_usage: GaugeVec,
 }
@@ -59,6 +60,7 @@ struct Labels {
     tenants: HashSet<TenantId>,
     reasons: BTreeSet<&'static str>,
     limits: BTreeSet<&'static str>,
+    integrations: BTreeSet<&'static str>,
 }
 
 impl Labels {
@@ -96,6 +98,10 @@ impl TenantMetrics {
             "pharos_tenant_refused_requests_total",
             "Pushes that were rejected as a whole, by tenant and reason.",
         );
+        let failed_notifications = Opts::new(
+            "pharos_tenant_notifications_failed_total",
+            "Notifications of a tenant's own Alertmanager that failed and were abandoned.",
+        );
         let limit =
             Opts::new("pharos_tenant_limit", "The limits on series and rates that limits.yml sets for a tenant.");
         let limit_usage = Opts::new(
@@ -109,18 +115,20 @@ impl TenantMetrics {
             query_seconds: CounterVec::new(query_seconds, &["tenant"])?,
             refused_samples: IntCounterVec::new(refused_samples, &["tenant", "reason"])?,
             refused_requests: IntCounterVec::new(refused_requests, &["tenant", "reason"])?,
+            failed_notifications: IntCounterVec::new(failed_notifications, &["tenant", "integration"])?,
             limit: GaugeVec::new(limit, &["tenant", "limit"])?,
             limit_usage: GaugeVec::new(limit_usage, &["tenant", "limit"])?,
         })
     }
 
     pub fn register(&self, registry: &Registry) -> prometheus::Result<()> {
-        let collectors: [Box<dyn Collector>; 7] = [
+        let collectors: [Box<dyn Collector>; 8] = [
             Box::new(self.series.clone()),
             Box::new(self.samples.clone()),
             Box::new(self.query_seconds.clone()),
             Box::new(self.refused_samples.clone()),
             Box::new(self.refused_requests.clone()),
+            Box::new(self.failed_notifications.clone()),
             Box::new(self.limit.clone()),
             Box::new(self.limit_usage.clone()),
         ];
@@ -145,6 +153,12 @@ impl TenantMetrics {
             Some(samples) => self.refused_samples.with_label_values(&values).inc_by(samples as u64),
             None => self.refused_requests.with_label_values(&values).inc(),
         }
+    }
+
+    pub fn count_failed_notification(&self, tenant: &TenantId, integration: &'static str) {
+        let mut labels = self.labels.lock();
+        labels.integrations.insert(integration);
+        self.failed_notifications.with_label_values(&[labels.of(tenant), integration]).inc();
     }
 
     /// Chooses the tenants that have their own label value, and sets the gauges.
@@ -200,11 +214,32 @@ impl TenantMetrics {
             let _ = self.refused_samples.remove_label_values(&[tenant, *reason]);
             let _ = self.refused_requests.remove_label_values(&[tenant, *reason]);
         }
+        for integration in &labels.integrations {
+            let _ = self.failed_notifications.remove_label_values(&[tenant, *integration]);
+        }
         labels.limits.iter().for_each(|key| self.remove_limit(tenant, key));
     }
 
     fn remove_limit(&self, tenant: &str, key: &str) {
         let _ = self.limit.remove_label_values(&[tenant, key]);
         let _ = self.limit_usage.remove_label_values(&[tenant, key]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_notifications_have_a_bounded_number_of_series_that_leave_with_their_tenant() {
+        let metrics = TenantMetrics::default();
+        let tenant = |number: usize| TenantId::new(&format!("t{number}")).unwrap();
+        let series = || metrics.failed_notifications.collect()[0].get_metric().len();
+        (0..NAMED_MAX + 3).for_each(|number| metrics.count_failed_notification(&tenant(number), "webhook"));
+        assert_eq!(series(), NAMED_MAX + 1);
+        assert_eq!(metrics.failed_notifications.with_label_values(&[OTHERS, "webhook"]).get(), 3);
+
+        metrics.forget(&tenant(0));
+        assert_eq!(series(), NAMED_MAX);
     }
 }

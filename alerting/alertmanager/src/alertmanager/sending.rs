@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use pharos_model::TenantId;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::warn;
@@ -20,6 +21,14 @@ const CONCURRENT_MAX: usize = 16;
 /// Learns the outcome of each attempt of this node. It must not block.
 pub trait AttemptObserver: std::fmt::Debug + Send + Sync {
     fn attempted(&self, attempt: &Attempt, is_delivered: bool);
+}
+
+/// The tenant that has configured an Alertmanager. Its failed notifications are counted apart from the operator's, so
+/// that they page nobody who cannot repair them.
+pub trait Owner: std::fmt::Debug + Send + Sync {
+    fn tenant(&self) -> &TenantId;
+    /// Counts a notification that was abandoned. It must not block.
+    fn count_failed(&self, integration: &'static str);
 }
 
 #[derive(Clone, Debug)]
@@ -118,7 +127,7 @@ impl Shared {
         let failed_notifications = self.failed_notifications.lock();
         let last = failed_notifications.get(key);
         if let Some(given_up) = last.filter(|last| last.flush != attempt.message.idempotency_key && !last.is_rejected) {
-            self.metrics.failed(attempt.integration_ref.kind, given_up.reason);
+            self.count_failed(attempt.integration_ref.kind, given_up.reason);
         }
         if last.is_none_or(|last| last.flush != attempt.message.idempotency_key) {
             self.metrics.begun(attempt.integration_ref.kind);
@@ -132,16 +141,24 @@ impl Shared {
             return;
         };
         let integration = format!("{}[{}]", integration_ref.kind, integration_ref.index);
-        warn!(%receiver, integration, attempts = number, err = %failure, "Notify attempt failed");
+        let tenant = self.owner.as_ref().map(|owner| tracing::field::display(owner.tenant()));
+        warn!(tenant, %receiver, integration, attempts = number, err = %failure, "Notify attempt failed");
         let is_rejected = matches!(send_result, SendResult::Rejected(_));
         if is_rejected {
-            self.metrics.failed(integration_ref.kind, failure.reason);
+            self.count_failed(integration_ref.kind, failure.reason);
         }
         let flush = message.idempotency_key.clone();
         let reason = failure.reason;
         self.failed_notifications
             .lock()
             .insert(key.clone(), FailedNotification { flush, is_rejected, reason, message: failure.message.clone() });
+    }
+
+    fn count_failed(&self, integration: &'static str, reason: FailureReason) {
+        match &self.owner {
+            Some(owner) => owner.count_failed(integration),
+            None => self.metrics.failed(integration, reason),
+        }
     }
 
     async fn receiver(&self, key: &LogKey) -> Option<Receiver> {

@@ -114,6 +114,7 @@ fn start_delayed(
         gc_interval: Duration::from_secs(1800),
         start_delay,
         observer: None,
+        owner: None,
     };
     let config = Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap();
     let senders = Senders::from([("team".to_owned(), vec![Arc::new(inbox.clone()) as Arc<dyn Sender>])]);

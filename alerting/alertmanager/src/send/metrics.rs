@@ -43,7 +43,7 @@ impl Metrics {
             notifications: counter("alertmanager_notifications_total", "Notifications that were started.", &[LABEL])?,
             notifications_failed: counter(
                 "alertmanager_notifications_failed_total",
-                "Notifications that failed and were abandoned.",
+                "Notifications that failed and were abandoned, except those of the Alertmanagers of tenants.",
                 &[LABEL, "reason"],
             )?,
             requests: counter(

@@ -41,9 +41,18 @@ await shows("of_a");
 const other = await context.newPage();
 await other.goto("flags");
 await shows("This page needs the role operator", other);
+const away = await context.newPage();
+await away.goto("query?g0.expr=of_a");
+await away.getByRole("button", { name: "Execute" }).click();
+// A login without "Stay logged in" is in the storage of its tab.
+await away.evaluate(() => sessionStorage.setItem("authorization", localStorage.getItem("authorization")));
+await away.goto("about:blank");
 await page.getByLabel("Settings").click();
 await click("Log out");
 for (const tab of [page, other]) await shows("Stay logged in", tab);
+await away.goBack({ waitUntil: "commit" });
+await shows("Stay logged in", away);
+for (const tab of [page, other, away]) assert.doesNotMatch(await tab.evaluate(() => JSON.stringify([localStorage, sessionStorage])), /Bearer|of_a|team/);
 
 await click("User and password");
 await logIn({ User: "ops", Password: "één" });

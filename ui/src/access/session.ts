@@ -1,7 +1,8 @@
 /** The identity and tenant of this page. They are fixed when it loads, so that a choice in another tab cannot change what it shows. */
 import { hasRole, initialTenant, obstacle, type Need, type Role, type Session } from "./grants";
+import { PERSONAL } from "./personal";
 
-const KEY = "tenant";
+const KEY = PERSONAL.tenant;
 
 let current: Session = { identity: null, mimirApi: false, tenant: "" };
 

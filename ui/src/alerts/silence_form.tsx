@@ -1,5 +1,6 @@
 /** A form that creates or edits a silence and previews the alerts that it would mute. */
 import { useContext, useEffect, useRef, useState } from "preact/hooks";
+import { PERSONAL } from "../access/personal";
 import { session } from "../access/session";
 import { alertmanager } from "../api/client";
 import { many } from "../lib/numbers";
@@ -26,7 +27,6 @@ type Preview = { alerts: Labels[] } | { error: string } | undefined;
 
 const PREVIEW_MAX = 20;
 const WAIT_MS = 300;
-const AUTHOR = "author";
 const LENGTHS = ["1h", "2h", "8h", "1d", "7d"];
 
 async function muted(text: string): Promise<Preview> {
@@ -57,7 +57,7 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: (messag
   const [text, setText] = useState(draft.matchers);
   const [length, setLength] = useState(draft.length);
   const [start, setStart] = useState(draft.start);
-  const [author, setAuthor] = useState(() => session().identity?.name ?? localStorage.getItem(AUTHOR) ?? "");
+  const [author, setAuthor] = useState(() => session().identity?.name ?? localStorage.getItem(PERSONAL.author) ?? "");
   const [comment, setComment] = useState(draft.comment);
   const [error, setError] = useState<string>();
   const [isSaving, setSaving] = useState(false);
@@ -75,7 +75,7 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: (messag
     try {
       const span = parseSchedule({ start, length }, Date.now() / 1000);
       const [startsAt, endsAt] = [span.start, span.end].map((seconds) => new Date(seconds * 1000).toISOString());
-      localStorage.setItem(AUTHOR, author);
+      localStorage.setItem(PERSONAL.author, author);
       const matchers: Matcher[] = parseMatchers(text);
       await alertmanager("silences", "POST", { id: draft.id, matchers, createdBy: author, comment, startsAt: draft.activeSince ?? startsAt, endsAt });
       onSaved(`Silenced ${start ? `from ${shownTime(span.start)} ` : ""}until ${shownTime(span.end)}.`);

@@ -15,6 +15,7 @@ test("a silence starts at the local time that was entered, also just after a cha
   assert.deepEqual(parseSchedule({ start: "", length: "1m" }, 5), { start: 5, end: 65 });
   assert.throws(() => parseSchedule({ start: "2030-03-10T03:50", length: "1h" }, start), /in the past/);
   assert.throws(() => parseSchedule({ start: "", length: "long" }, 0), /Invalid duration/);
+  assert.throws(() => parseSchedule({ start: "", length: "2" }, 0), /needs a unit, as in 2h/);
 });
 
 test("editing a silence keeps its times", () => {

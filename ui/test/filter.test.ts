@@ -7,7 +7,7 @@ const accepts = (text: string) => parseFilter(text).accepts(LABELS, "The host is
 
 test("a filter accepts matchers and words in every usual spelling", () => {
   for (const text of [
-    "", "severity=critical", 'severity="critical"', 'instance="web-1:9100"', "instance=web-1:9100", '{severity = "critical", path="a, b"}', "severity=critical web-1",
+    "", "severity=critical", "path='a, b'", 'severity="critical"', 'instance="web-1:9100"', "instance=web-1:9100", '{severity = "critical", path="a, b"}', "severity=critical web-1",
     "instance=~web-.*", 'alertname=~"(?i)down"', "severity!=info", "team!~.+", 'team=""', "UNREACHABLE down", '{alertname="Down"} instance=~".{10}"',
   ]) assert.ok(accepts(text), text);
 });

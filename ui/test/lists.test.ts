@@ -19,6 +19,24 @@ test("matchers are parsed from their text form", () => {
   assert.throws(() => parseMatchers("alertname"), /Invalid matcher: alertname/);
 });
 
+const parsed = (text: string) => parseMatchers(text).map(({ name, value }) => [name, value]);
+
+test("matchers are separated by commas, spaces or lines, and take any quotes", () => {
+  for (const text of ["a=b c=d", "a=b\nc=d", "{ a = 'b',\n c=`d`, }", 'a="b" "c"="d"']) assert.deepEqual(parsed(text), [["a", "b"], ["c", "d"]], text);
+  assert.deepEqual(parsed(String.raw`a='it\'s "b"' c=~d{1,2}`), [["a", 'it\'s "b"'], ["c", "d{1,2}"]]);
+});
+
+test("a pattern keeps its backslashes, whether or not they are doubled", () => {
+  for (const text of [String.raw`a=~"\b10\.\d"`, String.raw`a=~"\\b10\\.\\d"`, String.raw`a=~\b10\.\d`]) assert.deepEqual(parsed(text), [["a", String.raw`\b10\.\d`]], text);
+  const matcher = { name: "a", value: 'C:\\new\t"\n\u0001', isRegex: false, isEqual: true };
+  assert.deepEqual(parseMatchers(matcherText(matcher)), [matcher]);
+});
+
+test("ambiguous matchers are refused with the cause", () => {
+  for (const text of ["a=disk full", "a= c=d", "a=b;c=d", "a==b", "a=", 'a="b', "a='b", 'a="b"c', "a=“b”", "{a=b", "a=b}"]) assert.throws(() => parseMatchers(text), /Invalid matcher: .*quotes/, text);
+  assert.throws(() => parseMatchers(String.raw`a="10\.0"`), /use =~ for a pattern/);
+});
+
 test("only HTTP URLs and paths under $externalURL become links", () => {
   assert.equal(linkTarget("https://runbooks.example.org/Down"), "https://runbooks.example.org/Down");
   assert.equal(linkTarget("{{ $externalURL }}/runbooks#pharosdown"), "./runbooks#pharosdown");

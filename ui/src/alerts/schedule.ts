@@ -12,10 +12,18 @@ export const NEW_SCHEDULE: Schedule = { start: "", length: "2h" };
 /** The date picker has a resolution of one minute, so the current minute counts as now. */
 const MINUTE = 60;
 
+/** Returns seconds. A plain number is refused, because PromQL reads it as seconds and people mean hours or minutes. */
+export function parseLength(length: string): number {
+  if (/^\d+$/.test(length.trim())) throw new Error(`The duration needs a unit, as in ${length.trim()}h or ${length.trim()}m.`);
+
+  const seconds = /[a-z]/.test(length) && parseDuration(length);
+  if (!seconds) throw new Error(`Invalid duration: ${length}. Write whole numbers with units, as in 1h30m.`);
+  return seconds;
+}
+
 /** Returns the start and end in Unix seconds. Throws an error that names the invalid field. */
 export function parseSchedule({ start, length }: Schedule, now: number): { start: number; end: number } {
-  const seconds = parseDuration(length);
-  if (!seconds) throw new Error(`Invalid duration: ${length}`);
+  const seconds = parseLength(length);
   const given = start ? parseShown(start) : now;
   if (given === undefined) throw new Error(`Invalid start: ${start}`);
   if (given < now - MINUTE) throw new Error("The start is in the past. Leave it empty to start now.");

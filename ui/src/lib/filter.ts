@@ -1,5 +1,5 @@
 /** The filter of a list: label matchers such as `severity=critical`, and words to search for. */
-import type { Matcher } from "../alerts/matchers";
+import { unquoted, type Matcher } from "../alerts/matchers";
 import type { Labels } from "./series";
 
 export interface ListFilter {
@@ -12,14 +12,18 @@ export interface ListFilter {
 }
 
 /** A matcher or a word. The closing quote is optional, because the filter applies while it is being typed. */
-const TERM = /([a-zA-Z_][\w.]*|"(?:[^"\\]|\\.)*")\s*(=~|!~|!=|=)\s*("(?:[^"\\]|\\.)*"?|(?:[^\s,{}]|\{[^\s}]*\})*)|[^\s,{}]+/g;
+const TERM = /([a-zA-Z_][\w.]*|"(?:[^"\\]|\\.)*")\s*(=~|!~|!=|=)\s*("(?:[^"\\]|\\.)*"?|'(?:[^'\\]|\\.)*'?|(?:[^\s,{}]|\{[^\s}]*\})*)|[^\s,{}]+/g;
 
-function unquoted(text: string): string {
-  if (!text.startsWith('"')) return text;
+/** Reads a name or value as the silence form does, but takes one that is unfinished or invalid literally. */
+function lenient(text: string, options?: { isRegex: boolean }): string {
+  const quote = /^["'`]/.exec(text)?.[0];
+  if (!quote) return text;
+
+  const closed = text.length > 1 && text.endsWith(quote) ? text : text + quote;
   try {
-    return JSON.parse(text);
+    return unquoted(closed, options);
   } catch {
-    return text.slice(1).replace(/"$/, "");
+    return closed.slice(1, -1);
   }
 }
 
@@ -35,7 +39,8 @@ export function parseFilter(text: string): ListFilter {
   for (const [term, name, operator, value] of text.matchAll(TERM)) {
     if (!name || !operator) found.words.push(term);
     else if (value) {
-      const matcher = { name: unquoted(name), value: unquoted(value), isRegex: operator.endsWith("~"), isEqual: operator.startsWith("=") };
+      const isRegex = operator.endsWith("~");
+      const matcher = { name: lenient(name), value: lenient(value, { isRegex }), isRegex, isEqual: operator.startsWith("=") };
       try {
         tests.push(compile(matcher));
         found.matchers.push(matcher);

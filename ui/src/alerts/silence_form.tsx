@@ -9,17 +9,13 @@ import { shownTime } from "../lib/time";
 import { isUtc } from "../lib/zone";
 import { Note } from "../parts/notes";
 import { LabelBoxes } from "../parts/series";
-import { matcherText, parseMatchers, type Matcher } from "./matchers";
-import { parseSchedule, type Schedule } from "./schedule";
+import { matcherText, parseMatchers } from "./matchers";
+import { editedSilence, newSilence, type Fields, type Silence } from "./silence";
 import { SilenceObstacle } from "./silence_obstacle";
 
-export interface Draft extends Schedule {
+export interface Draft extends Fields {
   /** The ID of the silence that is being edited. */
   id?: string | undefined;
-  /** The start of a silence that is in effect. Changing it would replace the silence with a new one. */
-  activeSince?: string | undefined;
-  matchers: string;
-  comment: string;
   isOpen: boolean;
 }
 
@@ -53,17 +49,32 @@ function usePreview(text: string): Preview {
   return preview;
 }
 
+/** Saves the form, and returns what to tell the user. */
+async function submit(draft: Draft, fields: Fields): Promise<string> {
+  const current = draft.id ? await alertmanager<Silence>(`silence/${draft.id}`) : undefined;
+  const now = Date.now() / 1000;
+  const posted = current ? editedSilence(current, draft, fields, now) : newSilence(fields, now);
+  const { silenceID } = await alertmanager<{ silenceID: string }>("silences", "POST", posted);
+  if (!current) localStorage.setItem(PERSONAL.author, fields.createdBy);
+
+  const shown = (time: string) => shownTime(Date.parse(time) / 1000);
+  const replaced = current && silenceID !== current.id ? " This is a new silence, and the one that you edited has expired." : "";
+  return `Silenced ${fields.start ? `from ${shown(posted.startsAt)} ` : ""}until ${shown(posted.endsAt)}.${replaced}`;
+}
+
 export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: (message: string) => void }) {
   const [text, setText] = useState(draft.matchers);
   const [length, setLength] = useState(draft.length);
   const [start, setStart] = useState(draft.start);
-  const [author, setAuthor] = useState(() => session().identity?.name ?? localStorage.getItem(PERSONAL.author) ?? "");
+  const [author, setAuthor] = useState(() => (draft.id ? draft.createdBy : session().identity?.name ?? localStorage.getItem(PERSONAL.author) ?? ""));
   const [comment, setComment] = useState(draft.comment);
   const [error, setError] = useState<string>();
   const [isSaving, setSaving] = useState(false);
   const card = useRef<HTMLDetailsElement>(null);
   const obstacle = useContext(SilenceObstacle);
   const preview = usePreview(text);
+  // Changing the start of an active silence would replace it with a new one.
+  const isActive = draft.id !== undefined && !draft.start;
 
   useEffect(() => {
     if (draft.id) card.current?.scrollIntoView({ block: "nearest" });
@@ -73,12 +84,7 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: (messag
     event.preventDefault();
     setSaving(true);
     try {
-      const span = parseSchedule({ start, length }, Date.now() / 1000);
-      const [startsAt, endsAt] = [span.start, span.end].map((seconds) => new Date(seconds * 1000).toISOString());
-      localStorage.setItem(PERSONAL.author, author);
-      const matchers: Matcher[] = parseMatchers(text);
-      await alertmanager("silences", "POST", { id: draft.id, matchers, createdBy: author, comment, startsAt: draft.activeSince ?? startsAt, endsAt });
-      onSaved(`Silenced ${start ? `from ${shownTime(span.start)} ` : ""}until ${shownTime(span.end)}.`);
+      onSaved(await submit(draft, { matchers: text, start, length, createdBy: author, comment }));
     } catch (reason) {
       setError((reason as Error).message);
       setSaving(false);
@@ -92,10 +98,10 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: (messag
         <textarea class="mono" rows={2} placeholder={'alertname="Down", instance=~"a.*"'} spellcheck={false} value={text} onInput={(event) => setText(event.currentTarget.value)} />
       </label>
       <div class="full"><PreviewList preview={preview} /></div>
-      {!draft.activeSince && <label>Start ({isUtc() ? "UTC" : "local time"}, empty for now)
+      {!isActive && <label>Start ({isUtc() ? "UTC" : "local time"}, empty for now)
         <input type="datetime-local" value={start} onInput={(event) => setStart(event.currentTarget.value)} />
       </label>}
-      <label>{draft.activeSince ? "Ends in" : "Duration"}
+      <label>{isActive ? "Ends in" : "Duration"}
         <input type="text" required value={length} size={6} list="lengths" onInput={(event) => setLength(event.currentTarget.value)} />
       </label>
       <datalist id="lengths">{LENGTHS.map((one) => <option key={one} value={one}>{one}</option>)}</datalist>

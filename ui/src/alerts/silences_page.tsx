@@ -14,28 +14,17 @@ import { Filter, PageHead, Toggle } from "../parts/page";
 import { Pill, type Tone } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
 import type { Received } from "./alertmanager";
-import { matcherText, type Matcher } from "./matchers";
+import { matcherText } from "./matchers";
 import { AlertOverview, isCurrent } from "./overview";
-import { NEW_SCHEDULE, scheduleOf } from "./schedule";
+import { NEW_SCHEDULE } from "./schedule";
+import { fieldsOf, type Silence, type State } from "./silence";
 import { SilenceForm, type Draft } from "./silence_form";
 import { SilenceObstacle } from "./silence_obstacle";
-
-type State = "active" | "pending" | "expired";
-
-interface Silence {
-  id: string;
-  matchers: Matcher[];
-  createdBy: string;
-  comment: string;
-  startsAt: string;
-  endsAt: string;
-  status: { state: State };
-}
 
 const TONES: Record<State, Tone> = { active: "good", pending: "warn", expired: "quiet" };
 const CARDS = 50;
 const MUTED_ROWS = 10;
-const NEW_DRAFT = { ...NEW_SCHEDULE, matchers: "", comment: "", isOpen: false };
+const NEW_DRAFT = { ...NEW_SCHEDULE, matchers: "", createdBy: "", comment: "", isOpen: false };
 const ORDER: State[] = ["active", "pending", "expired"];
 
 /** Sorts by state, then by end time. */
@@ -61,9 +50,7 @@ export function SilencesPage() {
 
   const edit = (silence: Silence) => setDraft({
     id: silence.status.state === "expired" ? undefined : silence.id,
-    activeSince: silence.status.state === "active" ? silence.startsAt : undefined,
-    ...scheduleOf(silence, Date.now() / 1000),
-    matchers: silence.matchers.map(matcherText).join(", "), comment: silence.comment, isOpen: true, key: draft.key + 1,
+    ...fieldsOf(silence, Date.now() / 1000), isOpen: true, key: draft.key + 1,
   });
   const refresh = () => {
     refreshAlerts();

@@ -193,6 +193,18 @@ const WIDE = {
     const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Download CSV").click()]);
     assert.match(await readFile(await download.path(), "utf8"), /^\uFEFFts,value,job\r?\n.*,api/);
   },
+  async "a silence of a group keeps to the filter of the list"(page) {
+    const alerts = ["api", "app", "db"].map((job) => ({ labels: { alertname: "Down", job }, state: "firing", activeAt: new Date().toISOString(), value: "1" }));
+    const groups = [{ name: "g", file: "g.yml", interval: 60, rules: [{ type: "alerting", name: "Down", health: "ok", query: "up == 0", alerts }] }];
+    await page.route("**/api/v1/rules*", (route) => route.fulfill({ json: { status: "success", data: { groups } } }));
+    await page.route("**/status/notifications", (route) => route.fulfill({ json: { status: "success", data: { configured: true, groups: [] } } }));
+    await page.route("**/api/v2/*", (route) => route.fulfill({ json: [] }));
+    await open(page, "alerts?filter=job!=db");
+    await page.getByRole("link", { name: "Silence all" }).click();
+    assert.equal(await page.getByLabel("Matchers").inputValue(), '{alertname="Down", job!="db"}');
+    await open(page, "alerts?filter=ap");
+    await page.getByRole("button", { name: "Silence all", disabled: true }).waitFor();
+  },
   async "a runbook link scrolls to its alert"(page) {
     const isAtTop = (id) => page.waitForFunction((wanted) => Math.abs(document.getElementById(wanted)?.getBoundingClientRect().top) < 50, id);
     await open(page, "runbooks#pharossealingfailing");

@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Listed } from "../src/alerts/listed";
+import { matcherText } from "../src/alerts/matchers";
 import { editedSilence, fieldsOf, newSilence, type Fields, type Silence } from "../src/alerts/silence";
+import { silenceScope } from "../src/alerts/silence_scope";
 
 process.env.TZ = "UTC";
 
@@ -35,4 +38,15 @@ test("a silence that has expired meanwhile is not saved", () => {
 
 test("a silence needs a matcher", () => {
   assert.throws(() => newSilence({ matchers: "{}", start: "", length: "1h", createdBy: "ann", comment: "known" }, 0), /needs a matcher/);
+});
+
+test("silencing a group takes the matchers of the filter, and is refused if it would mute a hidden alert", () => {
+  const alert = (alertname: string, job: string): Listed => ({ key: "", labels: { alertname, job }, annotations: {}, state: "firing", since: "" });
+  const all = [alert("Down", "api"), alert("Slow", "api"), alert("Down", "db")];
+  const scope = (filter: string) => {
+    const { matchers, tooWide } = silenceScope(all, all.slice(0, 2), { filter, by: "alertname" });
+    return [matchers.map(matcherText), [...tooWide]];
+  };
+  assert.deepEqual(scope("job=~a.*"), [['job=~"a.*"'], []]);
+  assert.deepEqual(scope("api"), [[], ["Down"]]);
 });

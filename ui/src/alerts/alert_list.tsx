@@ -5,10 +5,12 @@ import { useFirst } from "../parts/more";
 import { AlertRow } from "./alert_row";
 import type { Listed } from "./listed";
 import { SilenceLink } from "./silence_link";
+import type { SilenceScope } from "./silence_scope";
 
 const GROUPS = 40;
 const ROWS = 5;
 const UNGROUPED_ROWS = 100;
+const TOO_WIDE = "This would also silence hidden alerts. Show all states and receivers, and filter only by labels, as in job=api.";
 
 interface Properties {
   alerts: Listed[];
@@ -16,19 +18,20 @@ interface Properties {
   by: string;
   /** Whether the user came from a notification. A single alert is then expanded. */
   isLinked: boolean;
+  scope: SilenceScope;
   onFilter: (matcher: string) => void;
 }
 
-export function AlertList({ alerts, by, isLinked, onFilter }: Properties) {
+export function AlertList({ alerts, by, isLinked, scope, onFilter }: Properties) {
   const [groups, more] = useFirst([...groupBy(alerts, ({ labels }) => labels[by] ?? "")], GROUPS, 3);
   return <>
     <div class="card alert-list">{groups.map(([value, members]) =>
-      <AlertGroup key={`${by}=${value}`} alerts={members} isLinked={isLinked && alerts.length === 1} {...{ by, value, onFilter }} />)}</div>
+      <AlertGroup key={`${by}=${value}`} alerts={members} isLinked={isLinked && alerts.length === 1} {...{ by, value, scope, onFilter }} />)}</div>
     {more}
   </>;
 }
 
-function AlertGroup({ alerts, by, value, isLinked, onFilter }: Properties & { value: string }) {
+function AlertGroup({ alerts, by, value, isLinked, scope, onFilter }: Properties & { value: string }) {
   const [shown, more] = useFirst(alerts, by ? ROWS : UNGROUPED_ROWS);
   // The line of an alert already has its name.
   const hasHead = by !== "" && (alerts.length > 1 || by !== "alertname");
@@ -36,7 +39,7 @@ function AlertGroup({ alerts, by, value, isLinked, onFilter }: Properties & { va
     {hasHead && <div class="group-head">
       <h2>{by === "alertname" ? value || "(no name)" : value ? `${by}: ${value}` : `No ${by}`}</h2>
       <span class="soft grow">{many(alerts.length, "alert")}</span>
-      {value && alerts.length > 1 && <SilenceLink labels={{ [by]: value }} text="Silence all" />}
+      {value && alerts.length > 1 && <SilenceLink labels={{ [by]: value }} matchers={scope.matchers} refusal={scope.tooWide.has(value) ? TOO_WIDE : undefined} text="Silence all" />}
     </div>}
     {shown.map((alert) => <AlertRow key={alert.key} isNamedAbove={hasHead && by === "alertname"} {...{ alert, isLinked, onFilter }} />)}
     {more}

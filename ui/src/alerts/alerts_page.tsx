@@ -9,6 +9,7 @@ import { AlertList } from "./alert_list";
 import { STATES, summaryOf, type Listed, type State } from "./listed";
 import { NoRules } from "./no_rules";
 import { AlertOverview, isCurrent, type Overview } from "./overview";
+import { silenceScope } from "./silence_scope";
 
 const labelNames = (alerts: Listed[]) => new Set(alerts.flatMap(({ labels }) => Object.keys(labels)));
 
@@ -51,7 +52,8 @@ export function AlertsPage() {
       {many(alerts.length - shown.length, "other alert is", "other alerts are")} hidden. <button type="button" onClick={showAll}>Show all</button>
     </p>}
     {shown.length > 0
-      ? <AlertList alerts={shown} by={by} isLinked={receiver !== ""} onFilter={(matcher) => setFilter(`${filter} ${matcher}`.trim())} />
+      ? <AlertList alerts={shown} by={by} isLinked={receiver !== ""} scope={silenceScope(alerts, shown, { filter, by })}
+        onFilter={(matcher) => setFilter(`${filter} ${matcher}`.trim())} />
       : <Nothing {...overview} />}
   </>;
 }

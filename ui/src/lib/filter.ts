@@ -7,6 +7,8 @@ export interface ListFilter {
   words: string[];
   /** Why a matcher is invalid. It is then ignored, because a typing error must not hide anything. */
   error?: string;
+  /** Returns whether the labels satisfy all matchers. */
+  matches: (labels: Labels) => boolean;
   /** Returns whether the labels satisfy all matchers, and whether each word is in a label value or in one of the texts. */
   accepts: (labels: Labels, ...texts: (string | undefined)[]) => boolean;
 }
@@ -34,7 +36,7 @@ function compile({ name, value, isRegex, isEqual = true }: Matcher): (labels: La
 }
 
 export function parseFilter(text: string): ListFilter {
-  const found: Omit<ListFilter, "accepts"> = { matchers: [], words: [] };
+  const found: Omit<ListFilter, "matches" | "accepts"> = { matchers: [], words: [] };
   const tests: ((labels: Labels) => boolean)[] = [];
   for (const [term, name, operator, value] of text.matchAll(TERM)) {
     if (!name || !operator) found.words.push(term);
@@ -50,7 +52,8 @@ export function parseFilter(text: string): ListFilter {
     }
   }
   const words = found.words.join(" ");
-  return { ...found, accepts: (labels, ...texts) => tests.every((test) => test(labels)) && (!words || fits(words, ...Object.values(labels), ...texts)) };
+  const matches = (labels: Labels) => tests.every((test) => test(labels));
+  return { ...found, matches, accepts: (labels, ...texts) => matches(labels) && (!words || fits(words, ...Object.values(labels), ...texts)) };
 }
 
 /** Returns whether the texts contain all words of the filter, in any order. An empty filter matches everything. */

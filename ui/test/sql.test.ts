@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { CompletionContext } from "@codemirror/autocomplete";
 import { EditorState } from "@codemirror/state";
 import { sqlCompletion } from "../src/editor/sql";
+import { column, times } from "../src/chart/data";
 import { errorLine } from "../src/sql/position";
 import { cellText, seriesOf } from "../src/sql/rows";
 
@@ -35,7 +36,25 @@ test("rows in any order become one series for each combination of their text col
   const rows = [["1970-01-01T00:02:00Z", "a", null], ["1970-01-01T00:01:00Z", "a", 1], ["1970-01-01T00:01:00Z", "b", 2]];
   assert.deepEqual(seriesOf({ columns, rows }), {
     grid: { start: 60, end: 120, step: 60 },
+    untimed: 0,
     series: [{ metric: { __name__: "n", job: "a" }, values: [[60, "1"], [120, "NaN"]] }, { metric: { __name__: "n", job: "b" }, values: [[60, "2"]] }],
   });
   assert.equal(seriesOf({ columns: columns.slice(1), rows: [["a", 1]] }), undefined);
+});
+
+/** Returns the values that the graph of rows at these times draws, or why there is none. */
+function drawn(seconds: number[]) {
+  const rows = seconds.map((at, index) => [new Date(1.8e12 + Math.round(at * 1000)).toISOString(), index]);
+  const graph = seriesOf({ columns: [{ name: "ts", type: "timestamp" }, { name: "n", type: "integer" }], rows })!;
+  return "problem" in graph ? graph.problem : column(graph.series[0]!, graph.grid, times(graph.grid).length).filter(Number.isFinite).length;
+}
+
+test("a graph draws every row", () => {
+  const day = Array.from({ length: 5760 }, (_, index) => index * 15);
+  for (const seconds of [[0, 60, 61, 120, 180, 240], day, [0, 0.001, 0.002, 0.003], [0.1, 0.2, 0.3]]) assert.equal(drawn(seconds), seconds.length);
+});
+
+test("a graph that cannot draw every row says why", () => {
+  assert.match(String(drawn([0, 60, 60, 120])), /Several rows of one line have the time 2027-01-15 03:01:00/);
+  assert.match(String(drawn([0, 0.001, 86_400, 172_800])), /too close together/);
 });

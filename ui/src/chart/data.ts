@@ -17,7 +17,8 @@ export interface RangeSeries {
 export type Column = Float64Array;
 
 export function times({ start, end, step }: Grid): number[] {
-  return Array.from({ length: Math.floor((end - start) / step + 1e-6) + 1 }, (_, index) => start + index * step);
+  // A time in Unix seconds is exact only to about a microsecond.
+  return Array.from({ length: Math.floor((end - start + 1e-6) / step + 1e-6) + 1 }, (_, index) => start + index * step);
 }
 
 /** Returns the grid that a result is on. A view moves the steps to multiples of their interval if a source does so. */

@@ -1,5 +1,5 @@
 /** The result of a statement, and its conversion to series for a graph. */
-import type { Grid, RangeSeries } from "../chart/data";
+import { indexOf, type Grid, type RangeSeries } from "../chart/data";
 import { groupBy } from "../lib/groups";
 import { parseUtc, shownTime } from "../lib/time";
 
@@ -10,7 +10,12 @@ export interface Rows {
   rows: Cell[][];
 }
 
-const STEPS_MAX = 2000;
+/** `untimed` counts the rows without a time, which have no place in a graph. */
+export type Drawable = { series: RangeSeries[]; grid: Grid; untimed: number } | { problem: string };
+
+/** A graph holds a value for each step of each line. */
+const STEPS_MAX = 200_000;
+const VALUES_MAX = 2_000_000;
 
 export const isNumber = (type: string) => type === "double" || type === "integer";
 
@@ -22,7 +27,7 @@ export function cellText(cell: Cell, type: string): string {
 }
 
 /** Returns one series for each numeric column and each combination of the text columns, or undefined if there are no times or numbers. */
-export function seriesOf({ columns, rows }: Rows): { series: RangeSeries[]; grid: Grid } | undefined {
+export function seriesOf({ columns, rows }: Rows): Drawable | undefined {
   const all = columns.map((column, at) => ({ ...column, at }));
   const time = all.find(({ type }) => type === "timestamp");
   const labels = all.filter(({ type }) => type !== "timestamp" && !isNumber(type));
@@ -34,8 +39,26 @@ export function seriesOf({ columns, rows }: Rows): { series: RangeSeries[]; grid
   })));
   const [first, last] = [points[0], points.at(-1)];
   if (!series.length || !first || !last) return undefined;
-  // The usual distance between the rows of a series is the step, so that only missing rows leave gaps.
-  const gaps = groups.flatMap((group) => group.slice(1).map(({ at }, index) => at - group[index]!.at)).filter(Boolean).sort((a, b) => a - b);
-  const step = Math.max(gaps[gaps.length >> 1] ?? 1, (last.at - first.at) / STEPS_MAX);
-  return { series, grid: { start: first.at, end: first.at + step * Math.max(1, Math.round((last.at - first.at) / step)), step } };
+
+  const lines = groups.map((group) => group.map(({ at }) => at));
+  const repeated = lines.flatMap((line) => line.filter((at, index) => at === line[index - 1]))[0];
+  if (repeated !== undefined) return { problem: `Several rows of one line have the time ${shownTime(repeated)}. Select the columns that tell them apart as text, or aggregate them.` };
+
+  const grid = gridFor(lines, { start: first.at, end: last.at }, Math.min(STEPS_MAX, VALUES_MAX / series.length));
+  if (!grid) return { problem: "Some rows are too close together for a range of this length. Select a shorter range, or aggregate them with date_bin." };
+  return { series, grid, untimed: rows.length - points.length };
+}
+
+/** Returns a grid on which each time of a line has a step of its own, or undefined if that takes too many steps. The times are sorted. */
+function gridFor(lines: number[][], { start, end }: Omit<Grid, "step">, stepsMax: number): Grid | undefined {
+  // Rounding to milliseconds removes the error of the subtraction, which would add up over the steps.
+  const gaps = lines.flatMap((line) => line.slice(1).map((at, index) => Math.round((at - line[index]!) * 1000) / 1000)).sort((a, b) => a - b);
+  const withStep = (wanted = 1): Grid => {
+    const step = Math.max(wanted, (end - start) / stepsMax);
+    return { start, end: start + step * Math.max(1, Math.round((end - start) / step)), step };
+  };
+  const keepsAll = (grid: Grid) => lines.every((line) => new Set(line.map((at) => indexOf(at, grid))).size === line.length);
+
+  // The usual distance between rows is tried first, because then only missing rows leave gaps.
+  return [gaps[gaps.length >> 1], gaps[0]].map(withStep).find(keepsAll);
 }

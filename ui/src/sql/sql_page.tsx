@@ -78,9 +78,13 @@ function Failure({ statement, error }: { statement: string; error: string }) {
 function Graph({ result }: { result: Rows }) {
   const drawn = useMemo(() => seriesOf(result), [result]);
   if (!drawn) return <Empty title="Nothing to draw">A graph needs rows with a timestamp and a number. Each combination of the other columns is a line.</Empty>;
+  if ("problem" in drawn) return <Empty title="Not every row can be drawn">{drawn.problem}</Empty>;
   if (drawn.series.length > LINES_MAX) return <Empty title={`Too many lines: ${count(drawn.series.length)}`}>Each combination of the text columns is a line. Select fewer columns, or aggregate the rows.</Empty>;
-  // The rows are not fetched again, so the chart only zooms what it has.
-  return <LineGraph {...drawn} onSpan={() => undefined} />;
+  return <>
+    {drawn.untimed > 0 && <Note kind="info">Not shown: {many(drawn.untimed, "row")} without a time.</Note>}
+    {/* The rows are not fetched again, so the chart only zooms what it has. */}
+    <LineGraph series={drawn.series} grid={drawn.grid} onSpan={() => undefined} />
+  </>;
 }
 
 function Table({ columns, rows }: Rows) {

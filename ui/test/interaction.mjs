@@ -193,6 +193,21 @@ const WIDE = {
     const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Download CSV").click()]);
     assert.match(await readFile(await download.path(), "utf8"), /^\uFEFFts,value,job\r?\n.*,api/);
   },
+  async "a download has the result of the statement as it was edited"(page) {
+    await open(page, "sql?query=SELECT 1 AS earlier");
+    await shows(page, "th", "earlier");
+    await page.getByRole("textbox", { name: "SQL statement" }).fill("SELECT 2 AS edited;");
+    const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Download CSV").click()]);
+    assert.match(await readFile(await download.path(), "utf8"), /edited/);
+    await shows(page, "th", "edited");
+  },
+  async "only a SQL result that was cut says so"(page) {
+    for (const [limit, notes] of [[1000, 0], [1001, 1]]) {
+      await open(page, `sql?query=SELECT * FROM promql('vector(1)', now() - INTERVAL '1 hour', now(), '1s') LIMIT ${limit}`);
+      await shows(page, "th", "value");
+      assert.deepEqual([await page.locator("tbody tr").count(), await page.getByText("Only the first").count()], [1000, notes]);
+    }
+  },
   async "a silence of a group keeps to the filter of the list"(page) {
     const alerts = ["api", "app", "db"].map((job) => ({ labels: { alertname: "Down", job }, state: "firing", activeAt: new Date().toISOString(), value: "1" }));
     const groups = [{ name: "g", file: "g.yml", interval: 60, rules: [{ type: "alerting", name: "Down", health: "ok", query: "up == 0", alerts }] }];

@@ -14,11 +14,12 @@ async function save(query: string, format: string, extension: string) {
   setTimeout(() => URL.revokeObjectURL(href), KEPT_MS);
 }
 
-export function Download({ query }: { query: string }) {
+/** `statement` is called for each download. */
+export function Download({ statement }: { statement: () => string }) {
   const [state, setState] = useState<{ isRunning?: boolean; error?: string }>({});
   const start = (format: string, name: string) => {
     setState({ isRunning: true });
-    save(query, format, name.toLowerCase()).then(() => setState({}), (error: Error) => setState({ error: error.message }));
+    save(statement(), format, name.toLowerCase()).then(() => setState({}), (error: Error) => setState({ error: error.message }));
   };
   return <div class="row actions">
     {state.error && <Note kind="error">{state.error}</Note>}

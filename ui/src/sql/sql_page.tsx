@@ -24,7 +24,11 @@ const EXAMPLES = {
   "a PromQL result as a table": "SELECT * FROM promql('sum by (job) (up)', now() - INTERVAL '1 hour', now(), '1m')",
 };
 
-const run = async (sent: { query: string; limit: number }, signal: AbortSignal) => ({ ...await post<Rows>("sql", sent, signal, keepDigits), limit: sent.limit });
+/** Requests one more row than is shown, which tells a result that was cut from one of exactly that length. */
+async function run({ query, limit }: { query: string; limit: number }, signal: AbortSignal) {
+  const { data, warnings } = await post<Rows>("sql", { query, limit: limit + 1 }, signal, keepDigits);
+  return { data: { ...data, rows: data.rows.slice(0, limit) }, warnings, limit, isCut: data.rows.length > limit };
+}
 
 /** Keeps the digits of a 64-bit integer, which a JavaScript number would round. */
 const keepDigits = (_: string, value: unknown, context?: { source?: string }) =>
@@ -45,6 +49,11 @@ export function SqlPage() {
     setShownAs(next);
     setSent(query.trim() ? { query, limit: ROWS_MAX[next] } : undefined);
   };
+  // A statement that was edited is also run for the page, so that the page and the file agree.
+  const currentStatement = () => {
+    if (draft.current !== linked) execute();
+    return draft.current;
+  };
   return <section class="card query sql">
     <h1 class="hidden">SQL</h1>
     <div class="query-line">
@@ -54,13 +63,13 @@ export function SqlPage() {
     </div>
     <div class="row tools">
       <Choice label="Show as" all={TABS} value={tab} onChoose={(next) => execute(draft.current, next)} />
-      {answer && <Download query={linked} />}
+      {sent && <Download statement={currentStatement} />}
     </div>
     <div class={`answer ${isRunning ? "running" : ""}`} aria-busy={isRunning}>
       {isRunning && <p class="soft">Running… <button type="button" onClick={() => setSent(undefined)}>Cancel</button></p>}
       {error && <Failure statement={linked} error={error} />}
       {answer && <Warnings warnings={answer.warnings} />}
-      {answer?.data.rows.length === ROWS_MAX[tab] && <Note kind="info">Only the first {many(ROWS_MAX[tab], "row")} are shown. A download has all of them.</Note>}
+      {answer?.isCut && <Note kind="info">Only the first {many(answer.limit, "row")} are shown. A download has all of them.</Note>}
       {answer?.limit === ROWS_MAX[tab] && (tab === "graph" ? <Graph result={answer.data} /> : <Table {...answer.data} />)}
       {!sent && <Empty title="Each metric is a table with ts, value and a column for each label. Try one:">
         <ul class="examples">{Object.entries(EXAMPLES).map(([about, query]) =>

@@ -208,6 +208,18 @@ const WIDE = {
       assert.deepEqual([await page.locator("tbody tr").count(), await page.getByText("Only the first").count()], [1000, notes]);
     }
   },
+  async "a filter does not change the counts of a job"(page) {
+    const target = (instance, health) => ({
+      scrapePool: "j", scrapeUrl: `http://${instance}/`, labels: { instance }, discoveredLabels: { __address__: instance }, health, lastScrape: "0001", lastScrapeDuration: 0,
+    });
+    const data = { activeTargets: [target("a", "up"), target("b", "up"), target("c", "down")], droppedTargets: [target("x"), target("y")], droppedTargetCounts: { j: 2 } };
+    await page.route("**/api/v1/targets?*", (route) => route.fulfill({ json: { status: "success", data } }));
+    await open(page, "targets?failing=1");
+    await shows(page, "summary", "2 of 3 up, 1 shown");
+    await open(page, "service-discovery?dropped=1&filter=__address__=x");
+    await shows(page, "summary", "3 targets, 2 dropped, 1 shown");
+    assert.equal(await page.getByText("keep_dropped_targets").count(), 0);
+  },
   async "a silence of a group keeps to the filter of the list"(page) {
     const alerts = ["api", "app", "db"].map((job) => ({ labels: { alertname: "Down", job }, state: "firing", activeAt: new Date().toISOString(), value: "1" }));
     const groups = [{ name: "g", file: "g.yml", interval: 60, rules: [{ type: "alerting", name: "Down", health: "ok", query: "up == 0", alerts }] }];

@@ -22,7 +22,10 @@ interface Found {
 
 interface Job {
   name: string;
+  /** The filters of the page remove some of these, but do not change the counts. */
   found: Found[];
+  active: number;
+  listedDropped: number;
   /** May exceed the number of listed targets if `keep_dropped_targets` is set. */
   dropped: number;
 }
@@ -33,11 +36,12 @@ const OPEN_MAX = 10;
 const EVERY_MS = 10_000;
 
 function jobsOf({ activeTargets, droppedTargets, droppedTargetCounts = {} }: Targets): Job[] {
-  const jobs = new Map<string, Job>(Object.entries(droppedTargetCounts).map(([name, dropped]) => [name, { name, dropped, found: [] }]));
+  const jobs = new Map<string, Job>(Object.entries(droppedTargetCounts).map(([name, dropped]) => [name, { name, dropped, active: 0, listedDropped: 0, found: [] }]));
   const add = (name: string, found: Found) => {
-    const job = jobs.get(name) ?? { name, dropped: 0, found: [] };
+    const job = jobs.get(name) ?? { name, dropped: 0, active: 0, listedDropped: 0, found: [] };
     jobs.set(name, job);
     job.found.push(found);
+    job[found.labels ? "active" : "listedDropped"]++;
   };
   activeTargets.forEach((target) => add(target.scrapePool, { discovered: target.discoveredLabels, labels: target.labels }));
   droppedTargets.forEach((target) => add(target.scrapePool, { discovered: target.discoveredLabels }));
@@ -69,10 +73,10 @@ export function DiscoveryPage() {
 
 function JobCard({ job, isComplete, isWanted }: { job: Job; isComplete: boolean; isWanted: boolean }) {
   const [shown, more] = useFirst(job.found, ROWS);
-  const active = job.found.filter((one) => one.labels).length;
-  const listed = job.found.length - active;
+  const { active, listedDropped } = job;
+  const filtered = job.found.length < active + listedDropped ? `, ${job.found.length} shown` : "";
   return <details class="card fold" open={isWanted || job.found.length <= OPEN_MAX}>
-    <summary><h2>{job.name}</h2> <span class="soft">{isComplete ? many(active, "target") : `${atLeast(active, false)} targets`}, {atLeast(job.dropped, isComplete)} dropped</span></summary>
+    <summary><h2>{job.name}</h2> <span class="soft">{isComplete ? many(active, "target") : `${atLeast(active, false)} targets`}, {atLeast(job.dropped, isComplete)} dropped{filtered}</span></summary>
     {job.found.length > 0
       ? <table class="stacked discovered">
         <thead><tr><th>Discovered</th><th>Target</th></tr></thead>
@@ -80,7 +84,7 @@ function JobCard({ job, isComplete, isWanted }: { job: Job; isComplete: boolean;
       </table>
       : <p class="soft">Service discovery found no targets for this job.</p>}
     {more}
-    {job.dropped > listed && <p class="soft">Not listed: {many(job.dropped - listed, "dropped target")}. See keep_dropped_targets.</p>}
+    {job.dropped > listedDropped && <p class="soft">Not listed: {many(job.dropped - listedDropped, "dropped target")}. See keep_dropped_targets.</p>}
   </details>;
 }
 

@@ -44,7 +44,8 @@ export function TargetsPage() {
   const isComplete = !polled.error && polled.data?.warnings.length === 0;
   const all = polled.data?.activeTargets ?? [];
   const down = all.filter((target) => target.health !== "up").length;
-  const jobs = [...new Set(all.map((target) => target.scrapePool))].sort();
+  const ofJobs = groupBy(all, (target) => target.scrapePool);
+  const jobs = [...ofJobs.keys()].sort();
   const shown = all.filter((target) => (!failing || target.health !== "up") && (!job || target.scrapePool === job)
     && wanted.accepts(target.labels, target.scrapeUrl, target.scrapePool, target.scrapeNode, nameOf(target.scrapeNode ?? "")));
   return <>
@@ -59,18 +60,19 @@ export function TargetsPage() {
     <Warnings warnings={polled.data?.warnings} />
     {wanted.error && <Note kind="warning">{wanted.error}</Note>}
     {!job && <Sources isUnhealthyOnly={failing === "1"} accepts={wanted.accepts} />}
-    {byJob(shown).map(([name, members]) => <Job key={name} name={name} members={members} isWanted={job !== "" || filter !== ""} />)}
+    {byJob(shown).map(([name, members]) => <Job key={name} name={name} members={members} all={ofJobs.get(name) ?? []} isWanted={job !== "" || filter !== ""} />)}
     {polled.data && !shown.length && (!isComplete ? <Unknown what="targets" /> : all.length
       ? <Empty title="No matching targets" />
       : <Empty title="No targets">Add targets to scrape_configs in the configuration. The <a href="service-discovery">Discovery</a> page shows targets that relabelling dropped.</Empty>)}
   </>;
 }
 
-function Job({ name, members, isWanted }: { name: string; members: Target[]; isWanted: boolean }) {
+/** `members` are those of `all` targets of the job that pass the filters. */
+function Job({ name, members, all, isWanted }: { name: string; members: Target[]; all: Target[]; isWanted: boolean }) {
   const [shown, more] = useFirst(members, ROWS);
-  const up = members.filter((target) => target.health === "up").length;
-  return <details class="card fold" open={isWanted || up < members.length || members.length <= OPEN_MAX}>
-    <summary><h2>{name}</h2> <span class={up < members.length ? "some-down" : "soft"}>{up} of {members.length} up</span></summary>
+  const up = all.filter((target) => target.health === "up").length;
+  return <details class="card fold" open={isWanted || up < all.length || members.length <= OPEN_MAX}>
+    <summary><h2>{name}</h2> <span class={up < all.length ? "some-down" : "soft"}>{up} of {all.length} up{members.length < all.length && `, ${members.length} shown`}</span></summary>
     <table class="stacked targets">
       <thead><tr><th>Address</th><th>State</th><th>Labels</th><th class="value">Last scrape</th></tr></thead>
       <tbody>{shown.map((target) => <TargetRow key={`${target.scrapeUrl} ${JSON.stringify(target.labels)}`} target={target} />)}</tbody>

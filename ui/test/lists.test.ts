@@ -75,6 +75,11 @@ test("durations and times are parsed and formatted", () => {
   assert.equal(until("2026-01-31T14:00:00Z", now), "in 2 h");
 });
 
+test("a Unix time may be in seconds, milliseconds, microseconds or nanoseconds", () => {
+  for (const zeros of ["", ".0", "000", "000000", "000000000"]) assert.equal(parseShown(`1800000000${zeros}`), 1_800_000_000, zeros);
+  assert.equal(parseShown("9".repeat(30)), undefined);
+});
+
 test("clock skew is reported, but a slow response is not", () => {
   assert.match(clockWarning(0, 90_000, 90_100) ?? "", /is 1m30s ahead of the node's/);
   assert.match(clockWarning(60_100, 0, 100) ?? "", /is 1m behind the node's/);

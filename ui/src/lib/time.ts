@@ -2,6 +2,8 @@
 import { isUtc } from "./zone";
 
 const SPANS: [string, number][] = [["d", 86_400], ["h", 3600], ["min", 60], ["s", 1]];
+/** This is in the year 5138. As milliseconds, it is in 1973. */
+const UNIX_SECONDS_MAX = 1e11;
 
 function span(seconds: number): string {
   const [unit, size] = SPANS.find(([, length]) => seconds >= 2 * length) ?? ["s", 1];
@@ -38,14 +40,17 @@ export function parseShown(text: string): number | undefined {
   return Date.parse(new Date(seconds * 1000).toISOString().slice(0, -1)) / 1000;
 }
 
-/** Parses RFC 3339, Unix seconds, or the UTC format of Prometheus links ("2026-01-31 12:00:00"). Returns Unix seconds. */
+/** Parses RFC 3339, a Unix time, or the UTC format of Prometheus links ("2026-01-31 12:00:00"). Returns Unix seconds. */
 export function parseUtc(text: string): number | undefined {
   const trimmed = text.trim();
-  if (/^\d+(\.\d+)?$/.test(trimmed)) return Number(trimmed);
+  if (/^\d+(\.\d+)?$/.test(trimmed)) return unixSeconds(Number(trimmed));
   const isZoned = /([zZ]|[+-]\d\d:?\d\d)$/.test(trimmed);
   const parsed = Date.parse(isZoned ? trimmed : `${trimmed.replace(" ", "T")}${trimmed.length > 10 ? "Z" : ""}`);
   return Number.isNaN(parsed) ? undefined : parsed / 1000;
 }
+
+/** Logs and other programs also count in thousandths, millionths and billionths. The unit is the largest that gives a plausible time. */
+const unixSeconds = (count: number) => [1, 1e3, 1e6, 1e9].map((perSecond) => count / perSecond).find((seconds) => seconds < UNIX_SECONDS_MAX);
 
 /** Formats a time in the UTC format of Prometheus links. */
 export function formatUtc(seconds: number): string {

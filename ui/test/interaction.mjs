@@ -146,6 +146,16 @@ const WIDE = {
     await page.locator(".u-over").hover();
     await shows(page, ".hint b", /^0\.333333$/);
   },
+  async "the filter of a legend does not outlive its box"(page) {
+    const many = Array.from({ length: 21 }, (_, index) => `label_replace(vector(1), "n", "n${index}", "", "")`).join(" or ");
+    await open(page, `query?g0.expr=${many}&g0.tab=graph`);
+    await page.getByPlaceholder("filter series").fill("n20");
+    await editor(page).fill("drawn > -1");
+    await spanAfter(page, () => button(page, "Execute").click());
+    await shows(page, ".legend", "No series match the filter");
+    await page.getByPlaceholder("filter series").fill("");
+    await shows(page, '.chart[aria-label="Graph of 2 series"]');
+  },
   async "queries share their time range, and refresh"(page) {
     await page.clock.install();
     await open(page, "query?g0.expr=drawn&g0.tab=graph&g1.expr=drawn&refresh=5m");

@@ -13,7 +13,7 @@ import { seriesName } from "../lib/series";
 import { Filter } from "../parts/page";
 import { Legend } from "./legend";
 
-/** With more series than this, the legend gets a filter. */
+/** With more series than this, the legend gets a filter. One that has a text stays, because it still hides series. */
 const FILTERED_MIN = 20;
 
 /** The children are shown below the chart. */
@@ -44,7 +44,7 @@ export function LineGraph({ series, grid, unit, isStacked, isSmall, low, exempla
     <Chart draw={draw} label={`Graph of ${many(found.length, "series", "series")}`} />
     <div class="under-chart">
       {children}
-      {lines.length > FILTERED_MIN && <Filter value={filter} onChange={setFilter} placeholder="filter series" />}
+      {(lines.length > FILTERED_MIN || filter !== "") && <Filter value={filter} onChange={setFilter} placeholder="filter series" />}
       <Hints />
     </div>
     {found.length

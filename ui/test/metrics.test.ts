@@ -3,8 +3,12 @@ import { test } from "node:test";
 import { unitOf, withUnit } from "../src/lib/units";
 import { sparkline } from "../src/metrics/metric_tile";
 import { gridOf } from "../src/chart/data";
+import { matcherText, parseMatchers } from "../src/alerts/matchers";
+import { matchOf } from "../src/history/api";
+import { parseFilter } from "../src/lib/filter";
 import { overviewQuery } from "../src/metrics/overview_query";
 import { byPrefix } from "../src/metrics/prefixes";
+import { suggestions } from "../src/metrics/suggestions";
 
 test("the largest exporters come first, and the monitoring's own metrics last", () => {
   assert.deepEqual(byPrefix(["alertmanager_a", "alertmanager_b", "http.server", "node:a", "node_b", "up"]), [
@@ -55,4 +59,14 @@ test("the graph of a metric does not count as a use of it", () => {
 test("a graph follows the steps that a view has moved", () => {
   const startOf = (at: number) => gridOf({ start: 107.5, end: 407.5, step: 60 }, [{ metric: {}, values: [[at, "1"]] }]).start;
   assert.deepEqual([167.5, 120].map(startOf), [107.5, 60]);
+});
+
+test("filters and suggestions quote the names that need it", () => {
+  for (const name of ["service.name", "größe", "a b"]) {
+    const matcher = { name, value: "x", isRegex: false, isEqual: true };
+    assert.equal(matcherText(matcher), `"${name}"="x"`);
+    assert.deepEqual([parseMatchers(matcherText(matcher)), parseFilter(matcherText(matcher)).matchers], [[matcher], [matcher]]);
+  }
+  assert.equal(matchOf("service.name=x größe=y"), '{"service.name"="x", "größe"="y"}');
+  assert.equal(suggestions("http.requests", "counter")[0]?.panel.expr, 'rate({__name__="http.requests"}[5m])');
 });

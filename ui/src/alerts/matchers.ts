@@ -1,4 +1,5 @@
 /** Converts silence matchers between their text form and their API form. */
+import { quotedName } from "../lib/series";
 
 export interface Matcher {
   name: string;
@@ -49,5 +50,5 @@ export function parseMatchers(text: string): Matcher[] {
 }
 
 export function matcherText({ name, value, isRegex, isEqual = true }: Matcher): string {
-  return `${name}${isEqual ? (isRegex ? "=~" : "=") : isRegex ? "!~" : "!="}${JSON.stringify(value)}`;
+  return `${quotedName(name)}${isEqual ? (isRegex ? "=~" : "=") : isRegex ? "!~" : "!="}${JSON.stringify(value)}`;
 }

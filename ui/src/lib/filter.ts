@@ -14,7 +14,7 @@ export interface ListFilter {
 }
 
 /** A matcher or a word. The closing quote is optional, because the filter applies while it is being typed. */
-const TERM = /([a-zA-Z_][\w.]*|"(?:[^"\\]|\\.)*")\s*(=~|!~|!=|=)\s*("(?:[^"\\]|\\.)*"?|'(?:[^'\\]|\\.)*'?|(?:[^\s,{}]|\{[^\s}]*\})*)|[^\s,{}]+/g;
+const TERM = /([\p{L}_][\p{L}\p{N}_.]*|"(?:[^"\\]|\\.)*")\s*(=~|!~|!=|=)\s*("(?:[^"\\]|\\.)*"?|'(?:[^'\\]|\\.)*'?|(?:[^\s,{}]|\{[^\s}]*\})*)|[^\s,{}]+/gu;
 
 /** Reads a name or value as the silence form does, but takes one that is unfinished or invalid literally. */
 function lenient(text: string, options?: { isRegex: boolean }): string {

@@ -2,14 +2,15 @@
 
 export type Labels = Record<string, string>;
 
-const quoted = (name: string) => (/^[a-zA-Z_]\w*$/.test(name) ? name : JSON.stringify(name));
+/** Returns a label name as PromQL and matchers take it. Quotes are valid wherever a name can stand. */
+export const quotedName = (name: string) => (/^[a-zA-Z_]\w*$/.test(name) ? name : JSON.stringify(name));
 
 /** Returns the metric name if it is valid in front of the braces. Returns "" for a name such as `a.b`. */
 export const bareName = ({ __name__: name = "" }: Labels) => (/^[a-zA-Z_:][\w:]*$/.test(name) ? name : "");
 
 /** Returns the labels as quoted pairs, omitting a metric name that can go in front of the braces. */
 export function labelPairs(metric: Labels): [name: string, value: string][] {
-  return Object.entries(metric).filter(([name]) => name !== "__name__" || !bareName(metric)).map(([name, value]) => [quoted(name), JSON.stringify(value)]);
+  return Object.entries(metric).filter(([name]) => name !== "__name__" || !bareName(metric)).map(([name, value]) => [quotedName(name), JSON.stringify(value)]);
 }
 
 /** Formats a series as `name{a="b"}`. */
@@ -21,7 +22,7 @@ export function seriesName(metric: Labels): string {
 
 /** Formats labels as a selector with equality matchers: `{a="b"}`. */
 export function selector(labels: Labels): string {
-  return `{${Object.entries(labels).map(([name, value]) => `${quoted(name)}=${JSON.stringify(value)}`).join(", ")}}`;
+  return `{${Object.entries(labels).map(([name, value]) => `${quotedName(name)}=${JSON.stringify(value)}`).join(", ")}}`;
 }
 
 export type Bucket = [rule: number, lower: string, upper: string, count: string];

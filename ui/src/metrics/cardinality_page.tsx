@@ -2,6 +2,7 @@
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { bytes, count } from "../lib/numbers";
+import { quotedName, selector } from "../lib/series";
 import { useSetting } from "../lib/setting";
 import { shownTime } from "../lib/time";
 import { queryAddress } from "../parts/expression_link";
@@ -29,11 +30,10 @@ const ofMetric = (name: string) => `explore?${new URLSearchParams({ metric: name
 /** Links a label pair such as `job=api` to a query that counts its series by metric. */
 function ofPair(pair: string): string {
   const at = pair.indexOf("=");
-  const matcher = `${pair.slice(0, at)}=${JSON.stringify(pair.slice(at + 1))}`;
-  return queryAddress({ expr: `topk(20, count by (__name__) ({${matcher}}))` });
+  return queryAddress({ expr: `topk(20, count by (__name__) (${selector({ [pair.slice(0, at)]: pair.slice(at + 1) })}))` });
 }
 
-const ofLabel = (name: string) => queryAddress({ expr: `topk(20, count by (${name}) ({${name}!=""}))` });
+const ofLabel = (name: string) => queryAddress({ expr: `topk(20, count by (${quotedName(name)}) ({${quotedName(name)}!=""}))` });
 
 export function CardinalityPage() {
   const [limit, setLimit] = useSetting("limit", "10");

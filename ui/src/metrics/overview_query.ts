@@ -1,7 +1,7 @@
 /** Composes the queries of the metrics page, so that its users need no PromQL. */
 import { matcherText, type Matcher } from "../alerts/matchers";
 import { formatDuration } from "../lib/duration";
-import { bareName, labelPairs } from "../lib/series";
+import { bareName, quotedName } from "../lib/series";
 import { unitOf } from "../lib/units";
 
 export interface Metric {
@@ -30,7 +30,7 @@ export const uncountedSelector = (matchers: Matcher[]) => selectorOf([...matcher
 const browsing = (name: string): Matcher => ({ name: "__name__", value: `(?:${name.replaceAll(/[^\w:]/g, "\\$&")})`, isRegex: true });
 
 function compose({ name, type }: Metric, { range, by }: View, series: string): { about: string; expr: string } {
-  const labels = by ? labelPairs({ [by]: "" }).map(([label]) => label) : [];
+  const labels = by ? [quotedName(by)] : [];
   const aggregate = (operator: string, names: string[], inner: string) => `${operator}${names.length ? ` by (${names.join(", ")}) ` : ""}(${inner})`;
   const rate = `rate(${series}[${formatDuration(Math.max(WINDOW_MIN, 60 * Math.ceil(range / STEPS / 60)))}])`;
   const isBucket = name.endsWith("_bucket");

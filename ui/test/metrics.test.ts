@@ -8,6 +8,7 @@ import { matchOf } from "../src/history/api";
 import { parseFilter } from "../src/lib/filter";
 import { overviewQuery } from "../src/metrics/overview_query";
 import { byPrefix } from "../src/metrics/prefixes";
+import { searchMetrics } from "../src/metrics/search";
 import { suggestions } from "../src/metrics/suggestions";
 
 test("the largest exporters come first, and the monitoring's own metrics last", () => {
@@ -69,4 +70,12 @@ test("filters and suggestions quote the names that need it", () => {
   }
   assert.equal(matchOf("service.name=x größe=y"), '{"service.name"="x", "größe"="y"}');
   assert.equal(suggestions("http.requests", "counter")[0]?.panel.expr, 'rate({__name__="http.requests"}[5m])');
+});
+
+test("a search takes several words and help texts, and lists matches in the name first", () => {
+  const names = ["cart_errors_total", "r_e_q_u_e_s_t_s", "shop_checkout_requests_total", "requests", "up"];
+  const metadata = { cart_errors: [{ type: "counter", unit: "", help: "Failed Requests at the checkout." }] };
+  assert.deepEqual(searchMetrics(names, metadata, "requests  checkout"), ["shop_checkout_requests_total", "cart_errors_total"]);
+  assert.deepEqual(searchMetrics(names, metadata, "requests"), ["requests", "shop_checkout_requests_total", "cart_errors_total", "r_e_q_u_e_s_t_s"]);
+  assert.deepEqual(searchMetrics(names, metadata, "cart failed"), ["cart_errors_total"]);
 });

@@ -2,7 +2,6 @@
 import { useMemo } from "preact/hooks";
 import { matcherText, type Matcher } from "../alerts/matchers";
 import { useRequested } from "../api/requested";
-import { bestNames } from "../lib/best_names";
 import { parseFilter } from "../lib/filter";
 import { count, many } from "../lib/numbers";
 import { useSetting } from "../lib/setting";
@@ -18,6 +17,7 @@ import { MetricDetails } from "./metric_details";
 import { MetricTile } from "./metric_tile";
 import { uncountedSelector } from "./overview_query";
 import { byPrefix } from "./prefixes";
+import { searchMetrics } from "./search";
 
 const TILES = 12;
 const PREFIXES = 16;
@@ -40,7 +40,7 @@ export function ExplorePage() {
   const groups = useMemo(() => byPrefix(names), [names]);
   const [prefixes, morePrefixes] = useFirst(groups, PREFIXES);
   const browsed = useMemo(() => groups.find(([one]) => one === prefix)?.[1] ?? groups.flatMap(([, members]) => members), [groups, prefix]);
-  const [shown, more] = useFirst(useMemo(() => (text ? bestNames(names, text) : browsed), [names, text, browsed]), TILES, 2);
+  const [shown, more] = useFirst(useMemo(() => (text ? searchMetrics(names, metadata, text) : browsed), [names, metadata, text, browsed]), TILES, 2);
   const select = (name: string) => {
     setMetric(name);
     scrollTo(0, 0);
@@ -49,7 +49,7 @@ export function ExplorePage() {
   return <>
     <PageHead title="Metrics" polled={{ data: loaded.data, error: loaded.error }}>
       <span class="soft">{loaded.data && many(names.length, "metric")}</span>
-      <Filter value={filter} placeholder="name" onChange={(next) => {
+      <Filter value={filter} placeholder="name or help text" onChange={(next) => {
         setFilter(next);
         setMetric("");
       }} />

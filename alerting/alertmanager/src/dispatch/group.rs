@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pharos_model::LabelSet;
 
-use super::pieces::{Span, Sweep, WHOLE};
+use super::pieces::{PIECE_ALERTS, Span, Sweep, WHOLE};
 use super::pipeline::Pipeline;
 use super::{Command, Context, Dispatcher, GroupId, LogKeyParts, Routed};
 use crate::alerts::{Alert, AsOf};
@@ -97,6 +97,11 @@ impl AggregationGroup {
         self.routed_by = None;
         self.alerts.clear();
         self.sweep = Sweep::default();
+    }
+
+    /// Returns whether the group is large, or was when its current flush began.
+    pub(super) fn needs_pieces(&self) -> bool {
+        self.alerts.len() > PIECE_ALERTS || self.sweep.has_begun()
     }
 
     pub(super) fn next_at(&self) -> Option<i64> {

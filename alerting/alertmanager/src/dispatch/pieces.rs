@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::group::AggregationGroup;
 use super::{ALERT_WORK, Command, Context, Dispatcher, GroupId, STEP_WORK};
 use crate::alerts::AsOf;
 use crate::deliver::FlushNumber;
@@ -31,10 +30,9 @@ pub(super) struct Sweep {
     due: BTreeSet<LogKey>,
 }
 
-impl AggregationGroup {
-    /// Returns whether the group is large, or was when its current flush began.
-    pub(super) fn needs_pieces(&self) -> bool {
-        self.alerts.len() > PIECE_ALERTS || self.sweep.after.is_some()
+impl Sweep {
+    pub(super) fn has_begun(&self) -> bool {
+        self.after.is_some()
     }
 }
 

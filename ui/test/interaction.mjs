@@ -246,7 +246,7 @@ const WIDE = {
     const isAtTop = (id) => page.waitForFunction((wanted) => Math.abs(document.getElementById(wanted)?.getBoundingClientRect().top) < 50, id);
     await open(page, "runbooks#pharossealingfailing");
     await isAtTop("pharossealingfailing");
-    await page.locator("li a[href$='#pharoslogstalled']").first().click();
+    await page.locator("p a[href$='#pharoslogstalled']").first().click();
     await isAtTop("pharoslogstalled");
   },
   async "a search of the manual leads to the section"(page) {

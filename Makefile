@@ -96,7 +96,7 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 # dev-dependencies are active. Commands therefore select `--workspace`, or `-p pharos`, whose dev-dependencies enable the same features.
 
 .PHONY: run demo debug release packages image dist check-deploy test test-long test-all test-unit test-features test-rest test-build test-node test-upgrade test-kubernetes test-compat test-soak test-regressions verify t quick fix reference upstream peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-rules simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
-.PHONY: lint-crates test-features-node test-features-regressions test-rest-unit test-rest-integration test-rest-regressions
+.PHONY: lint-crates test-programs test-features-node test-features-regressions test-rest-unit test-rest-integration test-rest-regressions
 
 DEBUG_NOTICE = This is the debug build, which is several times slower. Deploy the binary that `make release` builds.
 run: debug
@@ -145,8 +145,12 @@ test-long: peers-long
 		tests/run.sh $(or $(PARTS),test-all simulate-rules test-upgrade test-kubernetes test-compat test-soak jepsen-short jepsen-disasters)
 
 # These tests run neither `versus` nor the other examples, so only the lints check them.
+TEST_PROGRAMS = --bin pharos --bin jepsen --example kubernetes
+test-programs:
+	$(CARGO) build --workspace $(TEST_PROGRAMS)
+
 test-build:
-	$(CARGO) build --workspace --tests --bin pharos --bin jepsen --example kubernetes
+	$(CARGO) build --workspace --tests $(TEST_PROGRAMS)
 
 # Only test-long sets PHAROS_LONG_TESTS. It adds these tests and the regressions that are marked `long`, and gives some tests more seeds.
 LONG_TESTS = $(if $(PHAROS_LONG_TESTS),,$(shell grep '^[a-z]' tests/long-tests.txt))

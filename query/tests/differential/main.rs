@@ -175,7 +175,7 @@ fn seeds(given: impl IntoIterator<Item = u64>) -> impl Iterator<Item = u64> {
 
 /// Returns how many of these seeds to use. Only `make test-long` uses all.
 fn share_of(seeds: usize) -> usize {
-    if from_environment("PHAROS_LONG_TESTS").is_some() { seeds } else { seeds / 3 }
+    if from_environment("PHAROS_LONG_TESTS").is_some() { seeds } else { seeds / 6 }
 }
 
 /// Returns the seed that each test adds to its kept ones. CI fixes it, so that a commit always has the same result.

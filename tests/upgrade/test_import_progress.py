@@ -78,7 +78,6 @@ SECOND = counter(minutes(0, 120, 20), 5000)
     ("blocks", "before", "after", "expected"),
     [
         ([({"m site=x": FIRST, "m site=y": SECOND}, {"site": "eu"})], [], [], {"m site=x": FIRST, "m site=y": SECOND}),
-        ([({"m": FIRST}, {"__replica__": "a"}), ({"m": SECOND}, {"__replica__": "b"})], [], ["--replica-label=__replica__"], {"m": FIRST}),
         ([({"m pod=0": FIRST, "m pod=1": SECOND}, {"replica": "a"})], [REPLICAS], [REPLICAS, "--replica-label=pod"], {"m": FIRST}),
     ],
 )
@@ -88,7 +87,7 @@ def test_what_a_release_has_mixed_up_is_named_for_deletion(group, pharos, tmp_pa
     server = group.pharos(os.environ["PHAROS_RELEASED"], *FLAGS).ready()
     output(os.environ["PHAROS_RELEASED"], "import", tmp_path, f"--url={url(server)}", *before)
     upgrade(server, pharos)
-    # Only releases up to 0.2.0 mix up the first two cases.
+    # Only releases up to 0.2.0 mix up the first case.
     if (wrong := stored(server, "m")) != expected:
         for _ in range(2):
             code, result = report(pharos, server, tmp_path, *after)

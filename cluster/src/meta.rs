@@ -47,7 +47,7 @@ pub use command::{FirstMember, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_M
 pub use deletions::{TenantDeletion, TenantDeletions};
 pub use documents::{
     DOCUMENT_BYTES_MAX, DOCUMENT_NAME_BYTES_MAX, DOCUMENT_VERSIONS_MAX, DOCUMENTS_BYTES_MAX, DOCUMENTS_MAX, Document,
-    DocumentVersion, Documents, RETENTION_RECORD_DOCUMENT,
+    DocumentVersion, Documents, RETENTION_RECORD_DOCUMENT, RULE_DOCUMENT_PREFIX,
 };
 pub use eras::{EraChange, SPREAD_TARGETS_MAX};
 pub use kubernetes::{KubernetesObjects, OBJECT_CHANGE_BYTES_MAX, OBJECTS_BYTES_MAX, ObjectChange};

@@ -31,6 +31,7 @@ pub mod target_report;
 
 mod append;
 mod body_budget;
+mod direct;
 mod failure_log;
 mod fallback;
 mod fetch;
@@ -57,6 +58,7 @@ use pharos_overload::Deadlines;
 use tokio::runtime::Handle;
 
 pub use body_budget::BODIES_BYTES_MAX;
+pub use direct::DirectTargets;
 pub use manager::{PoolError, ScrapeManager};
 pub use metrics::ScrapeMetrics;
 pub use ownership::{Ownership, OwnsAll};
@@ -85,6 +87,7 @@ pub struct ScrapeOptions {
     pub sink: Arc<dyn Sink>,
     /// Decides which targets this node scrapes. The others are tracked but not scraped.
     pub ownership: Arc<dyn Ownership>,
+    pub direct: Option<Arc<dyn DirectTargets>>,
     /// Shifts the phase of all targets, so that two clusters do not scrape a target at the same moment. Targets keep
     /// their phase as long as the seed is stable across restarts and the same on all nodes of a cluster.
     pub offset_seed: u64,

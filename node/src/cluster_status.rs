@@ -46,6 +46,7 @@ impl Node {
             let retention_problems = self.admin.retention_coordinator.report().problems;
             let mut input_problems = self.input_differences.lock().problems();
             input_problems.extend(unknown_documents::problems(&self.meta().documents().latest()));
+            input_problems.extend(self.rule_document_problems.lock().iter().cloned());
             let jobs = self.meta().backfills().latest();
             let jobs = Vec::from_iter(jobs.iter().map(|job| &**job));
             let recording_problems = late_sources::problems::of_repairs(&jobs, self.clock().now_ms());

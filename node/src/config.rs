@@ -1,6 +1,7 @@
 //! The configuration in effect. It is loaded at startup and replaced by a successful reload or a new version of the
 //! document. A failed reload keeps the old configuration.
 
+mod of_cluster;
 mod removals;
 mod report;
 mod source;
@@ -24,13 +25,14 @@ use prometheus::{Gauge, IntGauge, Opts, Registry};
 use tracing::{error, info};
 
 use crate::alerting::alertmanager::{ALERTMANAGER_DOCUMENT, AlertmanagerConfigError};
-use crate::alerting::rules::{self, RuleFileError, RuleFiles};
+use crate::alerting::rules::{self, RuleFileError, RuleFiles, shared};
 use crate::dropping::{DROP_DOCUMENT, DropDocument};
 use crate::flags::ServerFlags;
 use crate::views::VIEWS_DOCUMENT;
 use crate::write::otlp;
 use crate::write::scraping::Scraping;
 use crate::{App, Node, log};
+pub(crate) use of_cluster::Followed;
 pub use removals::{Removal, find_removal};
 pub use report::{ConfigReport, Difference, config_report, differences};
 use source::Source;
@@ -308,9 +310,11 @@ impl App {
         self.engine.set_subquery_step(loaded.config.global.evaluation_interval.as_std());
         log::set_level(&loaded.config.runtime.log_level);
 
-        self.alertmanager.set_rules(&loaded.config, rule_files.groups.iter().chain(&own.groups));
+        let groups = [&rule_files.groups[..], &own.groups[..]].concat();
+        let groups = shared::with_shared(groups, &self.node, &self.flags, &loaded);
+        self.alertmanager.set_rules(&loaded.config, groups.iter());
         self.alertmanager.apply(alertmanager).map_err(|error| ReloadError::Apply(error.to_string()))?;
-        self.rules.apply(rule_files, &own.groups, &loaded).await;
+        self.rules.apply(rule_files, groups, &loaded).await;
 
         let now = self.clock.now_ms();
         self.show(Config {
@@ -349,6 +353,9 @@ impl App {
             VIEWS_DOCUMENT => check_unambiguous(text).and_then(|()| self.views.check(text)).map(|()| Vec::new()),
             RETENTION_RECORD_DOCUMENT => Err("only nodes write it: use `pharos cluster retention`".to_owned()),
             AWAITED_DOCUMENT => Err("only a restore writes it: push the documents that it lists".to_owned()),
+            _ if shared::is_rule_document(name) => {
+                shared::check_document(&self.node, text, &self.parser_options).map(|()| Vec::new())
+            }
             _ => unknown_documents::check(&self.node.meta().documents().latest(), name, text).map(|()| Vec::new()),
         }
     }

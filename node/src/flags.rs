@@ -114,6 +114,8 @@ pub struct ServerFlags {
     /// `None` derives the budget for alerts from the memory limit.
     pub alert_memory_bytes: Option<usize>,
     pub query_results_cache_bytes: usize,
+    /// Whether the cluster scrapes its members and evaluates the shipped alerts.
+    pub self_monitoring: bool,
     pub rules_run_in_emergency: bool,
     pub rules_outage: OutageOptions,
     /// `None` if the rules of a group are evaluated sequentially.
@@ -275,6 +277,7 @@ impl ServerFlags {
             head_memory_bytes: read.memory_unless_empty("storage.head.max-memory")?,
             alert_memory_bytes: read.memory_unless_empty("alerts.max-memory")?,
             query_results_cache_bytes: usize::try_from(read.bytes("query.results-cache.bytes")?).unwrap_or(usize::MAX),
+            self_monitoring: read.bool("cluster.self-monitoring"),
             rules_run_in_emergency: read.bool("rules.emergency-evaluation"),
             rules_outage: OutageOptions {
                 tolerance_ms: read.milliseconds("rules.alert.for-outage-tolerance")? as i64,

@@ -33,6 +33,7 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use crate::flags::ServerFlags;
+use crate::self_monitoring::Members;
 use crate::start_error::StartError;
 use crate::write::scraping::{Discovered, Scraping};
 use crate::{App, Node, parser_options};
@@ -188,9 +189,11 @@ async fn follow(app: &App, controller: &Arc<Mutex<Controller>>, mut events: Even
 }
 
 impl App {
-    /// Returns the jobs of the configuration and of Kubernetes objects.
+    /// Returns the job of the members, and those of the configuration and of Kubernetes objects.
     pub fn scrape_jobs(&self) -> Vec<Arc<ScrapeConfig>> {
-        [&self.config().loaded.scrape_configs[..], &self.kubernetes.applied().jobs[..]].concat()
+        let loaded = &self.config().loaded;
+        let of_members = Vec::from_iter(Members::new(&self.node, &self.registry, &self.flags).job(loaded));
+        [&of_members[..], &loaded.scrape_configs[..], &self.kubernetes.applied().jobs[..]].concat()
     }
 
     /// Passes on the parts that have changed. The configuration is not read again, so it may be invalid meanwhile.
@@ -212,9 +215,7 @@ impl App {
         let own = new.of_anonymous();
         let own_before = old.of_anonymous();
         if own.groups != own_before.groups {
-            let groups = self.rules.with_files(&own.groups);
-            self.alertmanager.set_rules(&config.loaded.config, groups.iter());
-            self.rules.apply_groups(groups, &config.loaded).await;
+            self.apply_rule_groups(&own.groups, &config.loaded).await;
         }
         if own.routings != own_before.routings {
             let alertmanager = self.alertmanager.clone();

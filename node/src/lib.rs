@@ -47,6 +47,7 @@ mod owned_runtime;
 mod peers;
 mod process_metrics;
 mod query_threads;
+mod self_monitoring;
 mod signals;
 
 use std::ops::Deref;
@@ -149,6 +150,9 @@ pub struct Node {
     deadlines: Deadlines,
     gaps: Arc<alerting::health::Gaps>,
     input_differences: parking_lot::Mutex<inputs::Differences>,
+    rule_document_problems: parking_lot::Mutex<Vec<String>>,
+    /// The problems of the status that have lasted, if the cluster monitors itself.
+    lasting_faults: parking_lot::Mutex<Vec<String>>,
     alert_budget: pharos_alerting::budget::AlertBudget,
     emergency: Arc<pharos_emergency::Exchange>,
     /// The tasks that run until the node closes.

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use pharos_model::Feature;
 use pharos_watch::Latest;
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
+use crate::config::Followed;
 use crate::signals::Request;
 use crate::{App, StartError, cluster_move};
 
@@ -13,12 +15,16 @@ use crate::{App, StartError, cluster_move};
 /// node.
 pub async fn run_until_stopped(app: &App, mut next_signal: impl AsyncFnMut() -> Request) -> Result<(), StartError> {
     let mut documents = app.node.meta().documents();
+    let mut topology = app.node.meta().topology();
+    let mut followed = Followed::default();
     let mut looks = tokio::time::interval(app.flags.config_auto_reload.unwrap_or(Duration::MAX));
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut moving = Box::pin(cluster_move::wanted(&app.node, &app.flags.node));
 
     loop {
         app.apply_document_change().await;
+        let awaits_upgrade = !app.node.cluster.supports(Feature::SharedRules);
+        Box::pin(app.follow_cluster(&mut followed)).await;
         app.follow_limits();
         app.node.follow_drop_rules();
         app.views.follow();
@@ -26,6 +32,9 @@ pub async fn run_until_stopped(app: &App, mut next_signal: impl AsyncFnMut() -> 
 
         tokio::select! {
             Ok(()) = documents.changed() => {}
+            Ok(()) = topology.changed() => {}
+            // A raised protocol version takes effect only some time after the topology has it.
+            () = pharos_tick::tick(Duration::from_secs(1)), if awaits_upgrade => {}
             _ = looks.tick(), if app.flags.config_auto_reload.is_some() => app.reload_if_changed().await,
             request = next_signal() => match request {
                 Request::Shutdown => return Ok(()),

@@ -89,6 +89,8 @@ impl Node {
             gaps,
             emergency: crate::alerting::emergency::open_exchange(local.clone(), clock.clone(), &handlers),
             input_differences: Mutex::default(),
+            rule_document_problems: Mutex::default(),
+            lasting_faults: Mutex::default(),
             alert_budget: crate::alerting::budget::open(&context.shares, local.locator.clone()),
             cluster: local.cluster.clone(),
             member,

@@ -46,7 +46,7 @@ use crate::load_monitor::LoadMonitor;
 use crate::memory_budget::MemoryWatch;
 use crate::start_error::StartError;
 use crate::write::{otlp, scraping};
-use crate::{App, Node, Services, config, kubernetes, log, notices, parser_options, readiness};
+use crate::{App, Node, Services, config, kubernetes, log, notices, parser_options, readiness, self_monitoring};
 
 /// The process state that exists before the node is open.
 #[derive(Debug)]
@@ -101,6 +101,8 @@ async fn start_app(
 ) -> Result<Arc<App>, StartError> {
     let store = Box::pin(OpenStore::open(&mut flags, clock, &process)).await?;
     let OpenStore { node, clock, registry, .. } = &store;
+
+    self_monitoring::serve_peers(node, registry);
 
     let documents = node.meta().documents().latest();
     let (mut config, rule_files) = config::first(&flags, files.loaded, files.rules, node, clock);
@@ -187,6 +189,7 @@ async fn start_app(
     late_sources::repair::start(&app)?;
     emergency::start(&app, rule_store, scrape_setup)?;
     crate::inputs::start(&app)?;
+    self_monitoring::faults::start(&app);
     if app.node.host.has_own_process() {
         MemoryWatch::start(&app, process.return_freed_memory_at_once)?;
     }

@@ -45,6 +45,7 @@ fn every_alert_has_a_test_and_something_to_do() {
         "PharosObjectStoreMismatch",
         "PharosRetentionWillDeleteData",
         "PharosSourceLate",
+        "PharosUnhealthy",
         "PharosViewSourceDown",
         "PharosWorkNotDone",
         "RuleGroupNotEvaluated",

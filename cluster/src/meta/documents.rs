@@ -23,6 +23,8 @@ pub const DOCUMENT_VERSIONS_MAX: usize = 10;
 pub const DOCUMENTS_BYTES_MAX: usize = 8 << 20;
 /// The document in which the nodes record the cluster's retention. Operators neither write it nor see it in lists.
 pub const RETENTION_RECORD_DOCUMENT: &str = "retention-record";
+/// What the names of the documents that are rule files begin with.
+pub const RULE_DOCUMENT_PREFIX: &str = "rules/";
 
 /// One version of a document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

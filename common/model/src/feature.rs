@@ -34,4 +34,6 @@ features! {
     /// Sources record the names of rules that they push, and are late in comparison with each other. Backfill jobs name
     /// what they remove or leave wrong.
     RepairEvidence = 11,
+    /// Nodes evaluate the rule files among the documents, and give each other their metrics.
+    SharedRules = 11,
 }

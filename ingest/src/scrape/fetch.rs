@@ -7,7 +7,9 @@ use std::io::{self, Write};
 use std::pin::pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use flate2::write::MultiGzDecoder;
+use futures::future::BoxFuture;
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use pharos_config::ScrapeConfig;
@@ -57,19 +59,26 @@ impl Request {
     }
 
     /// Sends the scrape request and reads the body. `expected_bytes` is the size of the previous body, and is
-    /// updated for the next. A body that fails has at least the size that it reached.
+    /// updated for the next. A body that fails has at least the size that it reached. `direct` replaces the request.
     pub(super) async fn send(
         &self,
         client: &HttpClient,
         url: &Url,
+        direct: Option<BoxFuture<'static, Result<Bytes, String>>>,
         deadlines: &Deadlines,
         expected_bytes: &mut usize,
     ) -> Result<Fetched, ScrapeError> {
         let timer = FetchTimer::new(deadlines, self.timeout, ThreadTimes::of_current_thread);
         let mut expired = pin!(timer.expired());
+        let request = async {
+            match direct {
+                Some(text) => text.await.map(super::direct::response).map_err(ScrapeError::Body),
+                None => client.get(url, &self.headers).await.map_err(ScrapeError::Request),
+            }
+        };
         let response = tokio::select! {
             biased;
-            response = client.get(url, &self.headers) => response?,
+            response = request => response?,
             _ = &mut expired => return Err(RequestError::timeout(url).into()),
         };
         if response.status() != StatusCode::OK {

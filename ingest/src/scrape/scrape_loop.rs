@@ -30,7 +30,7 @@ use super::parse_body::{Body, ParsedBody, SampleRules};
 use super::report::TargetSeries;
 use super::series_lists::{ListKey, ListTracker};
 use super::status::TargetState;
-use super::target::Target;
+use super::target::{INSTANCE_LABEL, Target};
 use super::{SAMPLES_MAX_DEFAULT, ScrapeError, ScrapeFeatures, ScrapeOptions, TIMESTAMP_TOLERANCE};
 use crate::drop_rules::TenantDrops;
 use crate::exposition::cache::LineCache;
@@ -349,7 +349,10 @@ impl ScrapeLoop {
             (Err(error), _) => Err(ScrapeError::InvalidTarget(error.clone())),
             (Ok(_), Some(error)) => Err(error),
             (Ok(endpoint), None) => {
-                spec.request.send(&spec.client, &endpoint.url, &self.options.deadlines, &mut self.body_bytes).await
+                let instance = spec.target.labels.get_or_empty(INSTANCE_LABEL);
+                let direct = self.options.direct.as_ref().and_then(|it| it.fetch(&spec.config.job_name, instance));
+                let deadlines = &self.options.deadlines;
+                spec.request.send(&spec.client, &endpoint.url, direct, deadlines, &mut self.body_bytes).await
             }
         };
         let _urgent = self.options.deadlines.begin(spec.target.interval);

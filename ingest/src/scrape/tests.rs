@@ -293,6 +293,7 @@ impl World {
             },
             sink: sink.clone(),
             ownership,
+            direct: None,
             offset_seed: 0,
             bodies_bytes_max,
             query_memory: MemoryBudget::unlimited(),

@@ -193,6 +193,7 @@ impl HealthMonitor {
         alerts.extend(built_in::sources_failing(self.views.failing_sources()));
         alerts.extend(built_in::store_mismatch(node.store_monitor.mismatch()));
         alerts.extend(undone_work::alert(&node.input_differences.lock().overdue()));
+        alerts.extend(built_in::unhealthy(&node.lasting_faults.lock()));
         alerts.extend(late_sources::alert::of_node(node));
         self.raise(alerts, previous);
 

@@ -1,6 +1,7 @@
 //! Loads the server's rule files and evaluates the rules over the cluster's data.
 
 mod outage_reads;
+pub(crate) mod shared;
 mod store;
 
 #[cfg(test)]
@@ -69,14 +70,9 @@ pub(crate) fn read(loaded: &Loaded, flags: &ServerFlags, parser: &ParserOptions)
 
         // Use a relative path as the key, because nodes may have their files in different directories.
         let file_key = path.strip_prefix(folder).unwrap_or(&path).display().to_string();
-        read.groups.extend(checked.groups.into_iter().map(|mut group| {
-            group.query_offset_ms.get_or_insert(global.rule_query_offset.0);
-            ConfiguredGroup {
-                file: path.display().to_string(),
-                file_key: file_key.clone(),
-                interval_ms: group.interval_ms.unwrap_or(global.evaluation_interval.0),
-                group,
-            }
+        read.groups.extend(checked.groups.into_iter().map(|group| ConfiguredGroup {
+            file: path.display().to_string(),
+            ..shared::configured(group, &file_key, global)
         }));
     }
     Ok(read)
@@ -133,20 +129,15 @@ impl Rules {
         &self.manager
     }
 
-    /// Applies the rule groups of a configuration, beside those of Kubernetes objects.
-    pub async fn apply(
-        &self,
-        RuleFiles { groups, warnings }: RuleFiles,
-        of_objects: &[ConfiguredGroup],
-        loaded: &Loaded,
-    ) {
+    /// Keeps the rule files of a configuration, and applies `all` groups, which include theirs.
+    pub async fn apply(&self, RuleFiles { groups, warnings }: RuleFiles, all: Vec<ConfiguredGroup>, loaded: &Loaded) {
         warnings.iter().for_each(|warning| warn!("{warning}"));
         if !loaded.config.rule_files.is_empty() {
             let rules: usize = groups.iter().map(|group| group.group.rules.len()).sum();
             info!(files = loaded.rule_files.len(), groups = groups.len(), rules, "loaded rule files");
         }
         *self.files.lock() = groups;
-        self.apply_groups(self.with_files(of_objects), loaded).await;
+        self.apply_groups(all, loaded).await;
     }
 
     /// Returns the groups of the rule files in effect, followed by `of_objects`.

@@ -1,5 +1,5 @@
-//! Finds the protection that a new version of `auth.yml`, `limits.yml`, `retention.yml` or `views.yml` takes away. A
-//! failed pipeline leaves an empty or truncated file, which is often valid.
+//! Finds the protection that a new version of `auth.yml`, `limits.yml`, `retention.yml`, `views.yml` or a rule file
+//! takes away. A failed pipeline leaves an empty or truncated file, which is often valid.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +9,7 @@ use pharos_maintenance::retention_rules::RETENTION_DOCUMENT;
 use pharos_write::tenant_limits::LIMITS_DOCUMENT;
 use serde_json::Value;
 
+use crate::alerting::rules::shared::is_rule_document;
 use crate::views::VIEWS_DOCUMENT;
 
 /// Maximum number of removals that a message lists.
@@ -41,6 +42,7 @@ pub fn find_removal(name: &str, old: &str, new: &str) -> Option<Removal> {
         LIMITS_DOCUMENT => missing(limits)?,
         RETENTION_DOCUMENT => missing(retention_rules)?,
         VIEWS_DOCUMENT => missing(view_sources)?,
+        _ if is_rule_document(name) => missing(rule_groups)?,
         _ => return None,
     };
     let effect = (!removed.is_empty()).then(|| format!("removes {}", listed(&removed)));
@@ -120,6 +122,10 @@ fn view_sources(document: &Value) -> BTreeSet<String> {
         all.extend(sources.map(|(source, _)| format!("source {source} of view {name}")));
     }
     all
+}
+
+fn rule_groups(document: &Value) -> BTreeSet<String> {
+    items(&document["groups"]).iter().map(|group| format!("the group {}", group["name"])).collect()
 }
 
 fn retention_rules(document: &Value) -> BTreeSet<String> {

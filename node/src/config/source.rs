@@ -16,6 +16,7 @@ use crate::alerting::rules::{self, RuleFiles};
 use crate::flags::ServerFlags;
 use crate::notices::remote_write_in_dry_run;
 use crate::parser_options;
+use crate::self_monitoring::replaced_job_warning;
 use crate::write::scraping::client_context;
 
 /// The name of the document that holds the whole configuration for all nodes.
@@ -67,6 +68,7 @@ impl<'a> Source<'a> {
         };
         check_features(&name, &loaded, flags)?;
         loaded.warnings.extend(remote_write_in_dry_run(flags, &loaded.config).map(str::to_owned));
+        loaded.warnings.extend(replaced_job_warning(flags, &loaded));
         Ok(loaded)
     }
 
@@ -104,6 +106,7 @@ pub(super) fn check(text: &str, flags: &ServerFlags, clock: &Arc<dyn Clock>) -> 
     // Missing files are only warnings, because other nodes may have different files.
     loaded.warnings.extend(check_files(&loaded, &Disk).unwrap_or_else(|error| vec![error.to_string()]));
     check_clients_and_credentials(&loaded, &client_context(Arc::clone(clock))).map_err(|error| error.to_string())?;
+    loaded.warnings.extend(replaced_job_warning(flags, &loaded));
     loaded.warnings.extend(read_rules(&loaded, flags)?.warnings);
     Ok(loaded.warnings)
 }

@@ -7,6 +7,7 @@ use pharos_write::tenant_limits::LIMITS_DOCUMENT;
 
 use super::source::CONFIG_DOCUMENT;
 use crate::alerting::alertmanager::ALERTMANAGER_DOCUMENT;
+use crate::alerting::rules::shared::is_rule_document;
 use crate::dropping::DROP_DOCUMENT;
 use crate::views::VIEWS_DOCUMENT;
 
@@ -26,14 +27,14 @@ pub(super) fn check(documents: &Documents, name: &str, text: &str) -> Result<(),
     if text.trim().is_empty() && documents.get(name).is_some() {
         return Ok(());
     }
-    Err(format!("no node reads a document of that name; the known names are {}", KNOWN.join(", ")))
+    Err(format!("no node reads a document of that name; the known names are {}, and rules/NAME.yml", KNOWN.join(", ")))
 }
 
 /// Returns a problem of the cluster status for each stored document that no node reads.
 pub(crate) fn problems(documents: &Documents) -> Vec<String> {
     documents
         .listed()
-        .filter(|(name, _)| !KNOWN.contains(name) && *name != AWAITED_DOCUMENT)
+        .filter(|(name, _)| !KNOWN.contains(name) && *name != AWAITED_DOCUMENT && !is_rule_document(name))
         .filter(|(_, document)| !document.current().content.trim().is_empty())
         .map(|(name, _)| {
             format!(

@@ -451,6 +451,10 @@ pub(super) const FLAGS: &[Flag] = &[
         "Maximum total rate, in bytes per second, of the Raft snapshots that the node sends; 0 is no limit. Units as for --storage.tsdb.retention.size.",
     ),
     switch(
+        "cluster.self-monitoring",
+        "Scrape the current members as the job `pharos`, and evaluate the alerts on Pharos itself. Set it on all nodes.",
+    ),
+    switch(
         "cluster.allow-plaintext",
         "Allow connections without TLS to nodes on other machines. Anyone who can reach the port can then read and write all data.",
     ),

@@ -21,6 +21,7 @@ use crate::alerting::alertmanager::{Checked, OwnAlertmanager};
 use crate::alerting::budget::BudgetMonitor;
 use crate::alerting::health::HealthMonitor;
 use crate::alerting::peer_handlers;
+use crate::alerting::rules::shared::with_shared;
 use crate::alerting::rules::{ClusterStore, RuleFiles, Rules};
 use crate::alerting::tenants::Tenants;
 use crate::cluster_move;
@@ -82,7 +83,8 @@ impl Alerting {
         }
 
         alertmanagers.apply(&loaded.config).await.map_err(|error| StartError::Alertmanagers(error.to_string()))?;
-        alertmanager.set_rules(&loaded.config, rule_files.groups.iter().chain(&own_objects.groups));
+        let groups = with_shared([&rule_files.groups[..], &own_objects.groups[..]].concat(), node, flags, loaded);
+        alertmanager.set_rules(&loaded.config, groups.iter());
         alertmanager.set_routings(own_objects.routings.clone());
         alertmanager.apply(alertmanager_config).map_err(StartError::NotificationLog)?;
         peer_handlers::serve_own(&node.handlers, &alertmanager);
@@ -94,7 +96,7 @@ impl Alerting {
         let threads = store.query_threads.rule_groups();
         let rules = Rules::new(rule_store.clone(), led.clone(), notifiers, flags, url.clone(), threads, registry)?;
         let remote_write = start_remote_write(store, ingestion, rules.manager().clone(), loaded)?;
-        rules.apply(rule_files, &own_objects.groups, loaded).await;
+        rules.apply(rule_files, groups, loaded).await;
 
         let of_tenants = objects.alerting.clone();
         let tenants =

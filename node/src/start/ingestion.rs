@@ -16,6 +16,7 @@ use super::store::OpenStore;
 use crate::LocalScrapes;
 use crate::alerting::health::StarvationAnnouncer;
 use crate::flags::ServerFlags;
+use crate::self_monitoring::Members;
 use crate::start_error::StartError;
 use crate::write::scrape_threads::ScrapeThreads;
 use crate::write::scraping::{Scraping, ScrapingContext};
@@ -88,6 +89,7 @@ fn scraping_context(
     let node = &store.node;
     Ok(ScrapingContext {
         ownership: node.ownership(led),
+        members: Members::new(node, &store.registry, flags),
         seed: node.cluster_seed(),
         secret: u128::from_le_bytes(random_bytes()?),
         features: ScrapeFeatures {

@@ -27,6 +27,7 @@ use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::watch;
 
+use crate::self_monitoring::Members;
 use crate::write::scrape_threads::ScrapeThreads;
 use crate::{App, build_info};
 
@@ -40,6 +41,7 @@ pub(crate) struct Scraping {
     discovery: Discovery,
     manager: ScrapeManager,
     scrape_options: ScrapeOptions,
+    members: Members,
     /// Declared after the manager, so that no loop outlives its runtime.
     _threads: ScrapeThreads,
 }
@@ -117,6 +119,7 @@ fn is_unloaded(app: &App, job: &str) -> bool {
 pub(crate) struct ScrapingContext {
     /// Decides which targets this node scrapes.
     pub ownership: Arc<dyn Ownership>,
+    pub members: Members,
     /// The seed of scrape offsets. All nodes share it, so that a target keeps its offset on whichever node scrapes it.
     pub seed: u64,
     /// A random key for hashing series.
@@ -147,6 +150,7 @@ impl Scraping {
             context: client,
             sink,
             ownership: context.ownership,
+            direct: Some(Arc::new(context.members.clone())),
             offset_seed: context.seed,
             hasher: SeriesHasher::new(context.secret),
             metrics: ScrapeMetrics::new(registry)?,
@@ -162,7 +166,14 @@ impl Scraping {
         };
 
         let manager = ScrapeManager::start(options.clone(), discovery.targets());
-        Ok(Self { options: discovery_options, discovery, manager, scrape_options: options, _threads: context.threads })
+        Ok(Self {
+            options: discovery_options,
+            discovery,
+            manager,
+            scrape_options: options,
+            members: context.members,
+            _threads: context.threads,
+        })
     }
 
     pub(crate) fn sweeper(&self) -> OrphanSweeper {
@@ -183,11 +194,14 @@ impl Scraping {
         Discovered { targets: self.discovery.targets(), pending: self.discovery.pending() }
     }
 
-    /// Applies the jobs of a configuration and those of Kubernetes objects, and returns the ones that failed.
+    /// Applies the jobs of the members, of a configuration and of Kubernetes objects, and returns the ones that failed.
+    /// Of two jobs with the same name, the first counts.
     pub(crate) async fn apply_jobs(&self, loaded: &Loaded, of_objects: &[Arc<ScrapeConfig>]) -> Vec<PoolError> {
-        let names: BTreeSet<&str> = loaded.scrape_configs.iter().map(|job| job.job_name.as_str()).collect();
-        let of_objects = of_objects.iter().filter(|job| !names.contains(job.job_name.as_str()));
-        let jobs: Vec<_> = loaded.scrape_configs.iter().chain(of_objects).cloned().collect();
+        let mut jobs = Vec::from_iter(self.members.job(loaded));
+        jobs.extend(loaded.scrape_configs.iter().chain(of_objects).cloned());
+        let mut names = BTreeSet::new();
+        jobs.retain(|job| names.insert(job.job_name.clone()));
+
         self.discovery.apply(&jobs).await;
         self.manager.apply(&jobs).await
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use pharos_auth::AUTH_DOCUMENT;
 use pharos_cluster::meta::{
     Cluster, DocumentVersion, Documents, LayoutChange, MetaClient, NextEra, RETENTION_RECORD_DOCUMENT,
-    SILENCE_WRITES_MAX, SilenceWrite, Silences, TenantConfigs, TenantLayouts,
+    RULE_DOCUMENT_PREFIX, SILENCE_WRITES_MAX, SilenceWrite, Silences, TenantConfigs, TenantLayouts,
 };
 use pharos_model::{Era, TimestampMs};
 use pharos_storage::object::Bucket;
@@ -80,7 +80,8 @@ impl SavedState {
         for (name, document) in documents.iter() {
             let DocumentVersion { version, at_ms, content, .. } = document.current();
             let view_names = view_names(name, content);
-            let content = if WITHOUT_SECRETS.contains(&name) || content.trim().is_empty() {
+            let has_no_secrets = WITHOUT_SECRETS.contains(&name) || name.starts_with(RULE_DOCUMENT_PREFIX);
+            let content = if has_no_secrets || content.trim().is_empty() {
                 Content::Plain(content.clone())
             } else {
                 Content::secret(name, content, keys)?

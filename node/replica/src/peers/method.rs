@@ -37,6 +37,7 @@ methods! {
     Alerting = 276,
     Rates = 277,
     FileSizes = 278,
+    Metrics = 283,
     TenantRules = 288,
     TenantAlerts = 289,
     CountSeries = 296,

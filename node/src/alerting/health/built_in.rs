@@ -35,6 +35,12 @@ pub(super) fn missing_nodes(reachability: &Reachability, external_url: &str) -> 
     missing.into_iter().map(alert).collect()
 }
 
+/// Returns the alert about the problems of the status. Its labels name no node, so all nodes raise the same alert.
+pub(super) fn unhealthy(faults: &[String]) -> Option<(LabelSet, String)> {
+    let labels = || LabelSet::from_pairs([("alertname", "PharosUnhealthy"), ("severity", "warning")]);
+    (!faults.is_empty()).then(|| (labels(), faults.join(" ")))
+}
+
 pub(super) fn ingestion_stalled(own: &NodeSpec, error: &str) -> BuiltInAlerts {
     let summary = format!("Node {} cannot store samples, so rules do not see current data: {error}", own.id);
     BTreeMap::from([(labels("PharosIngestionStalled", own), summary)])

@@ -60,6 +60,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("node/auth", &["cluster", "config", "fs", "http-client", "model", "promql", "watch"]),
+    ("node/authority", &["auth", "model"]),
     ("node/operator", &["alertmanager", "config", "http-client", "ingest", "model", "promql", "rules"]),
     (
         "node/replica",
@@ -131,6 +132,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "alertmanager",
             "append",
             "auth",
+            "authority",
             "cluster",
             "config",
             "discovery",
@@ -194,6 +196,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "alertmanager",
             "auth",
+            "authority",
             "cluster",
             "config",
             "discovery",

@@ -19,6 +19,7 @@ mod peers;
 mod reader;
 #[cfg(test)]
 mod reference_tests;
+mod secured;
 mod table;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_alerting::remote_alertmanagers;
+use pharos_authority::RecoveryKey;
 use pharos_query::Resolution;
 use pharos_replica::config::NodeConfig;
 use pharos_rules::restore::OutageOptions;
@@ -34,12 +36,14 @@ use pharos_storage::record::StartTimestampMode;
 
 pub use alertmanager::{AlertmanagerFlags, grammar};
 pub use as_alertmanager::alertmanager_command;
+pub use cluster::names_a_host;
 pub use exposure::{OTLP_RECEIVER, REMOTE_WRITE_RECEIVER, Senders};
 pub use features::FEATURES;
 use features::{AUTO_RELOAD, CONCURRENT_RULES};
 pub use kubernetes::KubernetesFlags;
 pub use limits::ReadLimits;
 use reader::FlagReader;
+pub use secured::{FlagValues, SHARED_FLAGS, given_values};
 use table::{AGENT, Effect, FLAGS, Flag, Kind};
 
 /// The reason why a command line cannot start a server.
@@ -68,6 +72,10 @@ pub struct ServerFlags {
     pub auth_operator_token_file: Option<PathBuf>,
     /// Whether a missing `auth.yml` refuses requests.
     pub auth_required: bool,
+    /// The key of a cluster that `--init` has created. It is set once the folder of secrets has been written.
+    pub recovery_key: Option<RecoveryKey>,
+    /// The lifetime of the certificates that a node with that key issues to itself.
+    pub certificate_lifetime: Duration,
     pub web_read_timeout: Duration,
     /// `None` if the limit follows the memory and the limit on open files.
     pub web_connections_max: Option<usize>,
@@ -149,8 +157,8 @@ pub fn command() -> Command {
              pharos server --config.file=prometheus.yml --storage.path=./data\n  \
              pharos server --config.file=prometheus.yml --object-store=s3://metrics/prod --web.listen-address=:9090\n  \
              AWS_ENDPOINT_URL=http://localhost:8333 AWS_ALLOW_HTTP=true pharos server --object-store=s3://test\n  \
-             pharos server --object-store=s3://metrics/prod --cluster.name=prod --cluster.listen-address=a:9095 \
-             --cluster.initial-nodes=a:9095,b:9095,c:9095",
+             pharos server --init --object-store=s3://metrics/prod\n  \
+             pharos server --join=TOKEN",
         )
 }
 
@@ -183,11 +191,22 @@ fn args_of(flag: &'static Flag) -> Vec<Arg> {
 impl ServerFlags {
     /// Builds the flags from the parsed command line.
     pub fn from_matches(matches: &ArgMatches) -> Result<Self, FlagError> {
+        Self::with_defaults(matches, &FlagValues::new())
+    }
+
+    /// Like [`Self::from_matches`], with other defaults for some flags.
+    pub fn with_defaults(matches: &ArgMatches, defaults: &FlagValues) -> Result<Self, FlagError> {
         reject_agent(matches)?;
+        let text_of = |flag: &Flag| match defaults.get(flag.name) {
+            Some(default) if !is_given(matches, flag) => default.clone(),
+            // The API shows these texts.
+            _ if flag.name == table::JOIN && is_given(matches, flag) => "<secret>".to_owned(),
+            _ => text_in_force(matches, flag),
+        };
         let mut texts: BTreeMap<String, String> = FLAGS
             .iter()
             .filter(|flag| flag.effect != Effect::Agent)
-            .map(|flag| (flag.name.to_owned(), text_in_force(matches, flag)))
+            .map(|flag| (flag.name.to_owned(), text_of(flag)))
             .collect();
         take_old_names(&mut texts);
 
@@ -238,6 +257,8 @@ impl ServerFlags {
                 .filter(|path| !path.is_empty())
                 .map(PathBuf::from),
             auth_required: read.bool("auth.required"),
+            recovery_key: None,
+            certificate_lifetime: secured::certificate_lifetime(&read)?,
             web_read_timeout: read.duration("web.read-timeout")?,
             web_connections_max: read.number_unless_empty("web.max-connections", 1)?,
             web_shutdown_delay: read.duration_unless_zero("web.shutdown-delay")?,

@@ -19,6 +19,7 @@ pub mod log;
 mod cluster_status;
 pub mod config;
 mod inputs;
+pub mod joining;
 mod lifecycle;
 mod load_monitor;
 pub mod notices;

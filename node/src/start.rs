@@ -101,6 +101,9 @@ async fn start_app(
 ) -> Result<Arc<App>, StartError> {
     let store = Box::pin(OpenStore::open(&mut flags, clock, &process)).await?;
     let OpenStore { node, clock, registry, .. } = &store;
+    if let Some(key) = &flags.recovery_key {
+        Box::pin(crate::joining::write_first_policy(node, key)).await;
+    }
 
     self_monitoring::serve_peers(node, registry);
 

@@ -115,7 +115,7 @@ fn one_list(own: &str, initial_nodes: Vec<String>, join: Vec<String>) -> (Vec<St
 }
 
 /// Returns whether an address can be advertised: it has a port, and its host is not a wildcard.
-fn names_a_host(address: &str) -> bool {
+pub fn names_a_host(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
     !matches!(host, "" | "0.0.0.0" | "[::]" | "::")
 }

@@ -3,7 +3,7 @@
 use clap::ArgMatches;
 
 use super::table::{FLAGS, LISTEN_ADDRESS};
-use super::{FlagError, ServerFlags, is_given};
+use super::{FlagError, FlagValues, ServerFlags, is_given};
 
 /// The flag that lets any client use remote write, imports and backfills.
 pub const REMOTE_WRITE_RECEIVER: &str = "web.enable-remote-write-receiver";
@@ -23,8 +23,8 @@ pub enum Senders {
 
 impl ServerFlags {
     /// Builds the flags of the link `prometheus`, which has the defaults of Prometheus.
-    pub fn from_prometheus(matches: &ArgMatches) -> Result<Self, FlagError> {
-        let mut flags = Self::from_matches(matches)?;
+    pub fn from_prometheus(matches: &ArgMatches, defaults: &FlagValues) -> Result<Self, FlagError> {
+        let mut flags = Self::with_defaults(matches, defaults)?;
         flags.node.has_default_retention |= flags.node.cluster.is_none();
         flags.listen_on_all_interfaces(matches);
 
@@ -72,7 +72,8 @@ mod tests {
     use super::*;
 
     fn link(args: &[&str]) -> ServerFlags {
-        ServerFlags::from_prometheus(&command().try_get_matches_from([&["server"], args].concat()).unwrap()).unwrap()
+        let matches = command().try_get_matches_from([&["server"], args].concat()).unwrap();
+        ServerFlags::from_prometheus(&matches, &FlagValues::new()).unwrap()
     }
 
     #[test]

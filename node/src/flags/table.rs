@@ -71,6 +71,8 @@ pub(super) const fn ignored_switch(name: &'static str, default: &'static str, re
 }
 
 pub(super) const LISTEN_ADDRESS: &str = "web.listen-address";
+pub(super) const JOIN: &str = "join";
+pub(super) const CERTIFICATE_LIFETIME: &str = "cluster.certificate-lifetime";
 pub(super) const DELETE_DELAY: &str = "object-store.delete-delay";
 pub(super) const RESTORE_FROM: &str = "object-store.restore-from";
 pub(super) const STATE_KEY_FILE: &str = "object-store.state-key-file";
@@ -94,6 +96,22 @@ pub(super) const CORS_ORIGIN: Flag = text(
 
 /// Every flag of `pharos server`, in the order of the help.
 pub(super) const FLAGS: &[Flag] = &[
+    switch(
+        "init",
+        "Create a cluster in --object-store that has TLS and enforced roles, and print its recovery key and a join token. It has no effect on a member.",
+    ),
+    text(
+        JOIN,
+        "TOKEN",
+        "",
+        "Join the cluster that issued this token, and take over its settings. @FILE reads the token from a file. It has no effect on a member.",
+    ),
+    text(
+        "recovery-key-file",
+        "FILE",
+        "",
+        "File with the key that --init has printed. It restores the cluster together with --init and --object-store.restore-from, or replaces a token together with --cluster.join.",
+    ),
     text("config.file", "FILE", "prometheus.yml", "Prometheus configuration file."),
     switch(
         "config.auto-reload",
@@ -419,6 +437,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "`storage` or `query`. A query node holds no replicas, and runs the queries that reach back more than a day. Default: storage.",
     ),
     text("cluster.zone", "ZONE", "", "Zone of the node; replicas of a partition are kept in different zones."),
+    text(
+        CERTIFICATE_LIFETIME,
+        "DURATION",
+        "90d",
+        "Lifetime of the certificates in a cluster that --init has created, from 30s to 1y. A node renews its own after a third of it.",
+    ),
     text(
         "cluster.tls-cert-file",
         "FILE",

@@ -7,6 +7,7 @@
 mod cells;
 mod config;
 mod eras;
+mod join_token;
 mod progress;
 mod recover;
 mod removal;
@@ -134,6 +135,7 @@ pub(crate) fn command() -> Command {
         .subcommand(eras::cancel_command().arg(timeout()))
         .subcommand(cells::command().arg(timeout()))
         .subcommand(restart::command().arg(timeout()))
+        .subcommand(join_token::command())
         .subcommand(recover::command())
         .subcommand(retention::command())
         .subcommand(config::command())
@@ -164,6 +166,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "cancel-change" => eras::cancel(&client, matches).await,
             "use-cells" => cells::run(&client, matches).await,
             "restart-partitions" => restart::run(&client, matches).await,
+            "join-token" => join_token::run(&client, matches).await,
             "recover" => recover::run(matches).await,
             "retention" => retention::run(&client, matches).await,
             "config" => config::run(&client, matches).await,

@@ -7,6 +7,7 @@
 //! - 3: flags that belong to another server mode, findings of `check config --lint-fatal`, or differences.
 
 mod client;
+mod client_file;
 mod confirm;
 mod features;
 mod location;

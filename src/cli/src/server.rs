@@ -1,5 +1,6 @@
 //! `pharos server`.
 
+mod secured;
 mod takeover;
 
 use std::os::unix::process::CommandExt;
@@ -9,11 +10,12 @@ use std::time::Duration;
 use clap::ArgMatches;
 use pharos_http::process::ServerError;
 use pharos_http::{Manual, process};
-use pharos_node::flags::{FlagError, ServerFlags};
+use pharos_node::flags::{FlagError, ServerFlags, given_values};
 use pharos_node::{StartError, log};
 use pharos_template::local_zone;
 use tracing::{error, info, warn};
 
+use self::secured::Secured;
 use super::{EXIT_USAGE, EXIT_WRONG_MODE};
 
 /// How long the process waits for abandoned file operations before it exits. They may hang with their file system.
@@ -21,21 +23,29 @@ const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// `program` is the name under which the binary was invoked.
 pub(crate) fn run(matches: &ArgMatches, program: &str, manual: &'static Manual) -> anyhow::Result<ExitCode> {
+    install_crypto();
+    let secured = secured::prepare(&given_values(matches))?;
+    let defaults = secured.as_ref().map(|secured| secured.defaults.clone()).unwrap_or_default();
+
     let flags = match program {
-        "prometheus" => ServerFlags::from_prometheus(matches),
-        _ => ServerFlags::from_matches(matches),
+        "prometheus" => ServerFlags::from_prometheus(matches, &defaults),
+        _ => ServerFlags::with_defaults(matches, &defaults),
     };
-    serve(flags, manual)
+    serve(flags, secured, manual)
 }
 
 /// Like [`run`], but takes the Alertmanager's flags.
 pub(crate) fn run_alertmanager(matches: &ArgMatches, manual: &'static Manual) -> anyhow::Result<ExitCode> {
     let system = rustix::system::uname();
-    serve(ServerFlags::from_alertmanagers(matches, &system.nodename().to_string_lossy()), manual)
+    serve(ServerFlags::from_alertmanagers(matches, &system.nodename().to_string_lossy()), None, manual)
 }
 
-fn serve(flags: Result<ServerFlags, FlagError>, manual: &'static Manual) -> anyhow::Result<ExitCode> {
-    let flags = match flags {
+fn serve(
+    flags: Result<ServerFlags, FlagError>,
+    secured: Option<Secured>,
+    manual: &'static Manual,
+) -> anyhow::Result<ExitCode> {
+    let mut flags = match flags {
         Ok(flags) => flags,
         Err(error @ FlagError::Value { .. }) => {
             eprintln!("Error parsing command line arguments: {error}");
@@ -65,6 +75,10 @@ fn serve(flags: Result<ServerFlags, FlagError>, manual: &'static Manual) -> anyh
     if let Err(error) = takeover::ask(&flags.node, &runtime) {
         runtime.shutdown_timeout(BLOCKING_WAIT_MAX);
         return Err(error);
+    }
+
+    if let Some(secured) = secured {
+        secured::install(secured, &mut flags)?;
     }
 
     let outcome = runtime.block_on(process::run(flags, manual));

@@ -16,6 +16,7 @@ pub(crate) mod features;
 pub(crate) mod ha_tracker;
 mod identity;
 pub(crate) mod import;
+mod join;
 mod kubernetes;
 pub(crate) mod metric_usage;
 mod notifications;
@@ -45,7 +46,7 @@ use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::{HeaderValue, header};
-use pharos_auth::Requirement::{Anonymous, Identity, Operator, Scoped, Tenant, TenantOrOperator, Tenants};
+use pharos_auth::Requirement::{Anonymous, Identity, Nothing, Operator, Scoped, Tenant, TenantOrOperator, Tenants};
 use pharos_auth::Role::{Admin, Read, Write};
 use pharos_query::Warning;
 
@@ -134,6 +135,8 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/config/documents/{name}/rollback", Operator, post(documents::roll_back))
         .route("/status/cluster", overview, get(cluster::status))
         .route("/cluster/stop_lease", Operator, post(cluster::stop_lease))
+        .route("/cluster/join", Nothing, post(join::join))
+        .route("/admin/cluster/join_token", Operator, post(join::token))
         .route("/import", Tenant(Write), get(import::state).post(import::part))
         .route("/admin/cluster/drain", Operator, post(cluster::drain).put(cluster::drain))
         .route("/admin/cluster/undrain", Operator, post(cluster::undrain).put(cluster::undrain))

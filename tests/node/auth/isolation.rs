@@ -16,7 +16,7 @@ const OF_B: &str = "marker_of_team_b";
 const OF_ANONYMOUS: &str = "marker_of_anonymous";
 
 /// The routes of each role, as patterns of `METHOD PATH`. All others are the operator's.
-const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /favicon[.].*|\
+const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /favicon[.].*|POST /api/v1/cluster/join|\
     GET /(|graph|alertmanager-discovery|query|sql|explore|tsdb-status|usage|tenants|alerts|alert-history|rules|backtest|\
     notifications|silences|runbooks|docs|targets|service-discovery|kubernetes|cluster|active-queries|store|status|config|flags)";
 const ANY_IDENTITY: &str = "GET /version|\

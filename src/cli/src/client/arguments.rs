@@ -6,6 +6,8 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, value_parser};
 
+use crate::client_file;
+
 pub(crate) const CONFIG_FILE: &str = "http.config.file";
 pub(crate) const TOKEN_FILE: &str = "token-file";
 pub(crate) const URL: &str = "url";
@@ -20,13 +22,15 @@ pub(crate) fn connection_args() -> [Arg; 3] {
     let default = url_from_environment().unwrap_or_else(|| URL_DEFAULT.to_owned());
     // The help does not show the variable's value, which may contain a password.
     let url = Arg::new(URL).long(URL).value_name("URL").global(true).default_value(default).hide_default_value(true);
-    let help = format!("URL of any node of the cluster. Default: ${URL_VARIABLE}, or {URL_DEFAULT}.");
+    let help =
+        format!("URL of any node of the cluster. Default: ${URL_VARIABLE}, that of the client file, or {URL_DEFAULT}.");
     let [token_file, config_file] = credential_args();
     [url.help(help), token_file, config_file]
 }
 
+/// Returns the URL of the variable or of the client file. An unreadable file is reported when the client is created.
 pub(crate) fn url_from_environment() -> Option<String> {
-    std::env::var(URL_VARIABLE).ok().filter(|url| !url.is_empty())
+    std::env::var(URL_VARIABLE).ok().filter(|url| !url.is_empty()).or_else(|| client_file::read().ok()??.url)
 }
 
 /// Returns the flags that give commands the credentials and TLS settings for a protected server.
@@ -78,11 +82,12 @@ mod tests {
     #[test]
     fn the_server_is_positional_or_a_flag_or_the_default() {
         let command = Command::new("sql").args(connection_args()).args(operand_args("QUERY", ""));
+        let default = url_from_environment().unwrap_or_else(|| URL_DEFAULT.to_owned());
         for (line, expected) in [
             ("sql a:1 up", Ok(("a:1", "up"))),
             ("sql a:1 --token-file t up", Ok(("a:1", "up"))),
             ("sql up --url a:1", Ok(("a:1", "up"))),
-            ("sql up", Ok((URL_DEFAULT, "up"))),
+            ("sql up", Ok((default.as_str(), "up"))),
             ("sql a:1 up --url b:1", Err(ErrorKind::ArgumentConflict)),
             ("sql http://a:1", Err(ErrorKind::MissingRequiredArgument)),
             ("sql", Err(ErrorKind::MissingRequiredArgument)),

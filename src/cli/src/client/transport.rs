@@ -17,10 +17,22 @@ use pharos_http_client::{HttpClient, RequestError, SentSecrets};
 use pharos_model::clock::SystemClock;
 
 use super::arguments::{CONFIG_FILE, TOKEN_FILE};
+use crate::client_file::{self, ClientFile};
+
+/// Part of the error for a certificate of another authority, after which no request has been sent.
+const UNKNOWN_AUTHORITY: &str = "UnknownIssuer";
 
 /// The HTTP client that is used to reach servers.
 #[derive(Debug)]
-pub(crate) enum Transport {
+pub(crate) struct Transport {
+    /// The client with the settings of the client file. It is used only over TLS, with servers that it trusts, so that its
+    /// token reaches no other.
+    of_client_file: Option<Box<HttpClient>>,
+    sender: Sender,
+}
+
+#[derive(Debug)]
+enum Sender {
     /// The default client, which uses the proxies from the environment.
     Plain(reqwest::Client),
     /// A client with the settings of `--http.config.file` and `--token-file`.
@@ -53,23 +65,45 @@ impl NoResponse {
 impl Transport {
     /// Creates the transport that [`super::credential_args`] configure.
     pub(crate) fn new(matches: &ArgMatches) -> anyhow::Result<Self> {
-        Self::from_files(matches.get_one(CONFIG_FILE), matches.get_one(TOKEN_FILE))
+        let config_file = matches.get_one(CONFIG_FILE);
+        let client_file = if config_file.is_some() { None } else { client_file::read()? };
+        Self::open(config_file, matches.get_one(TOKEN_FILE), client_file)
     }
 
+    /// Creates a transport for a server of another system, to which the client file does not apply.
     pub(crate) fn from_files(config_file: Option<&PathBuf>, token_file: Option<&PathBuf>) -> anyhow::Result<Self> {
+        Self::open(config_file, token_file, None)
+    }
+
+    fn open(
+        config_file: Option<&PathBuf>,
+        token_file: Option<&PathBuf>,
+        client_file: Option<ClientFile>,
+    ) -> anyhow::Result<Self> {
         super::super::server::install_crypto();
         let mut config = HttpClientConfig::default();
         let of_config_file = || config_file.map(|file| format!("--{CONFIG_FILE}={}", file.display()));
         match config_file {
             Some(file) => config = read_config(file).with_context(|| of_config_file().unwrap_or_default())?,
-            None if token_file.is_some() => config.proxy.proxy_from_environment = true,
-            None => return Ok(Self::Plain(reqwest::Client::builder().build()?)),
+            None => config.proxy.proxy_from_environment = true,
         }
         if let Some(file) = token_file {
             add_token(&mut config, file).with_context(|| format!("--{TOKEN_FILE}={}", file.display()))?;
         }
-        let client = HttpClient::new(config, pharos_node::client_context(Arc::new(SystemClock::default())));
-        Ok(Self::Configured(client.with_context(|| of_config_file().unwrap_or_else(|| format!("--{TOKEN_FILE}")))?))
+
+        let open_file = |file: ClientFile| {
+            client_of(&file, config.authorization.clone())
+                .with_context(|| format!("client file {}", file.path.display()))
+        };
+        let of_client_file = client_file.map(open_file).transpose()?.map(Box::new);
+
+        let sender = if config_file.or(token_file).is_some() {
+            let client = configured(config);
+            Sender::Configured(client.with_context(|| of_config_file().unwrap_or_else(|| format!("--{TOKEN_FILE}")))?)
+        } else {
+            Sender::Plain(reqwest::Client::builder().build()?)
+        };
+        Ok(Self { of_client_file, sender })
     }
 
     pub(crate) async fn exchange(
@@ -92,8 +126,15 @@ impl Transport {
         body: Bytes,
     ) -> Result<reqwest::Response, NoResponse> {
         let url = reqwest::Url::parse(url).map_err(|error| NoResponse::Url(error.to_string()))?;
-        let sent = match self {
-            Self::Plain(http) => {
+        if let Some(http) = self.of_client_file.as_ref().filter(|_| url.scheme() == "https") {
+            match Box::pin(http.send(method.clone(), &url, &headers, body.clone())).await {
+                Err(error) if error.problem.contains(UNKNOWN_AUTHORITY) => {}
+                sent => return sent.map_err(|error| NoResponse::from(error).explained()),
+            }
+        }
+
+        let sent = match &self.sender {
+            Sender::Plain(http) => {
                 let mut secrets = SentSecrets::default();
                 secrets.add_url(&url);
                 let mut sent = http.request(method, url).headers(headers).body(body).send().await;
@@ -102,7 +143,7 @@ impl Transport {
                 }
                 sent.map_err(NoResponse::from)
             }
-            Self::Configured(http) => http.send(method, &url, &headers, body).await.map_err(NoResponse::from),
+            Sender::Configured(http) => http.send(method, &url, &headers, body).await.map_err(NoResponse::from),
         };
 
         sent.map_err(NoResponse::explained)
@@ -115,6 +156,25 @@ pub(super) async fn text_of(response: reqwest::Response) -> reqwest::Result<Stri
     let is_success = response.status().is_success();
     let text = response.text().await?;
     Ok(if is_success { text } else { secrets.mask(&text) })
+}
+
+fn configured(config: HttpClientConfig) -> anyhow::Result<HttpClient> {
+    Ok(HttpClient::new(config, pharos_node::client_context(Arc::new(SystemClock::default())))?)
+}
+
+/// `token` replaces the one in the file.
+fn client_of(file: &ClientFile, token: Option<Authorization>) -> anyhow::Result<HttpClient> {
+    let mut config: HttpClientConfig = parse(&file.settings).map_err(anyhow::Error::msg)?.unwrap_or_default();
+    config.set_directory(file.path.parent().unwrap_or(Path::new("")));
+    let tls = &config.tls_config;
+    let has_authority = !tls.ca.is_empty() || !tls.ca_file.is_empty();
+    ensure!(
+        has_authority && !tls.insecure_skip_verify,
+        "tls_config must name the authority whose servers get the token"
+    );
+
+    config.authorization = token.or(config.authorization.take());
+    configured(config)
 }
 
 fn read_config(file: &Path) -> anyhow::Result<HttpClientConfig> {

@@ -64,7 +64,7 @@ pub(crate) fn has_login_form(headers: &HeaderMap) -> bool {
     headers.contains_key("x-requested-with")
 }
 
-fn of_scheme<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
+pub(crate) fn of_scheme<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
     let (scheme, rest) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case(wanted).then_some(rest)
 }

@@ -24,6 +24,8 @@ pub struct CheckpointPolicy {
     pub window: CatchUpWindow,
     /// The memory for the entries that all groups together read at once during a replay. Default 256 MiB.
     pub replay_bytes_max: usize,
+    /// The number of cores that a replay may use. Default 2.
+    pub replay_cores: usize,
 }
 
 /// Maximum size of a batch of entries that a replay reads and applies at once.
@@ -31,8 +33,8 @@ pub(crate) const REPLAY_BATCH_BYTES_MAX: usize = 4 << 20;
 
 impl CheckpointPolicy {
     /// Returns how many groups may load their checkpoints or replay their logs at the same time.
-    pub(crate) fn replays_at_once(&self, cores: usize) -> usize {
-        (self.replay_bytes_max / REPLAY_BATCH_BYTES_MAX).min(cores).max(1)
+    pub(crate) fn replays_at_once(&self) -> usize {
+        (self.replay_bytes_max / REPLAY_BATCH_BYTES_MAX).min(self.replay_cores).max(1)
     }
 }
 
@@ -86,6 +88,7 @@ impl Default for CheckpointPolicy {
             tick: Duration::from_secs(1),
             window: CatchUpWindow::default(),
             replay_bytes_max: 256 << 20,
+            replay_cores: 2,
         }
     }
 }
@@ -145,6 +148,7 @@ mod tests {
         tick: Duration::from_secs(1),
         window: CatchUpWindow { bytes_max: 100, age_max: Duration::from_secs(60) },
         replay_bytes_max: 0,
+        replay_cores: 1,
     };
 
     fn group(log_bytes: u64, oldest_segment: u64, age_s: u64) -> GroupLoad {
@@ -173,8 +177,9 @@ mod tests {
 
     #[test]
     fn replays_are_limited_by_memory_and_by_cores() {
-        let at_once =
-            |mib: usize, cores| CheckpointPolicy { replay_bytes_max: mib << 20, ..POLICY }.replays_at_once(cores);
+        let at_once = |mib: usize, replay_cores| {
+            CheckpointPolicy { replay_bytes_max: mib << 20, replay_cores, ..POLICY }.replays_at_once()
+        };
         assert_eq!([at_once(1, 64), at_once(32, 64), at_once(32, 2)], [1, 8, 2]);
     }
 

@@ -43,6 +43,7 @@ mod write;
 pub mod views;
 
 // What those paths share.
+mod machine;
 mod memory_budget;
 mod owned_runtime;
 mod peers;
@@ -132,6 +133,7 @@ use write::targets::LocalScrapes;
 #[derive(Debug)]
 pub struct Node {
     host: Arc<dyn Host>,
+    cores: usize,
     cluster: Arc<cluster::RaftNode>,
     /// `None` on a standalone node.
     member: Option<Member>,

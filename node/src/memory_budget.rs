@@ -3,7 +3,6 @@
 //! Copies of heads, compaction, alerts, the series cache and one large request may exceed their shares, and borrow the
 //! excess from the queries. What is not assigned is the reserve for compaction, rules and the process itself.
 
-mod available;
 pub(crate) mod resident;
 mod watch;
 
@@ -17,6 +16,7 @@ use tracing::{info, warn};
 
 pub(crate) use self::watch::MemoryWatch;
 use crate::flags::ServerFlags;
+use crate::machine;
 
 /// More memory than this does not help request bodies.
 const REQUEST_BODIES_BYTES_MAX: usize = 256 << 20;
@@ -59,7 +59,7 @@ struct Requested {
 impl MemoryShares {
     /// Divides `--memory.limit`, or else the memory of the cgroup or the machine.
     pub fn of(flags: &ServerFlags) -> Self {
-        Self::within(flags.memory_limit_bytes.unwrap_or_else(available::bytes), flags)
+        Self::within(flags.memory_limit_bytes.unwrap_or_else(machine::memory_bytes), flags)
     }
 
     fn within(limit: usize, flags: &ServerFlags) -> Self {

@@ -75,6 +75,7 @@ impl Node {
         let clock: Arc<dyn Clock> = context.clock;
         Ok(Arc::new(Self {
             host: context.host,
+            cores: config.cores,
             eras,
             admin,
             guard,

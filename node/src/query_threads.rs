@@ -25,9 +25,12 @@ pub(crate) struct QueryThreads {
 }
 
 impl QueryThreads {
-    pub(crate) fn start(host: &dyn Host) -> io::Result<Self> {
+    pub(crate) fn start(host: &dyn Host, cores: usize) -> io::Result<Self> {
         let start = |name: &str, on_start: fn()| {
-            OwnedRuntime::start_on(host, Builder::new_multi_thread().thread_name(name).on_thread_start(on_start))
+            OwnedRuntime::start_on(
+                host,
+                Builder::new_multi_thread().worker_threads(cores).thread_name(name).on_thread_start(on_start),
+            )
         };
         Ok(Self {
             requests: start("query", || ())?,
@@ -90,7 +93,7 @@ mod tests {
     #[tokio::test]
     async fn the_threads_of_requests_and_of_rules_are_told_apart_by_their_names() {
         let role = || thread_role(std::fs::read_to_string("/proc/thread-self/comm").unwrap().trim_end());
-        let threads = QueryThreads::start(&pharos_replica::host::RealHost).unwrap();
+        let threads = QueryThreads::start(&pharos_replica::host::RealHost, 2).unwrap();
         let on = async |runtime: Handle| runtime.spawn(async move { role() }).await.unwrap();
         assert_eq!(on(threads.runtimes().requests).await, ThreadRole::Queries);
         assert_eq!(on(threads.runtimes().background).await, ThreadRole::Queries);
@@ -107,7 +110,7 @@ mod tests {
             policy.parse::<i32>().unwrap()
         };
         let normal = priority();
-        let threads = QueryThreads::start(&pharos_replica::host::RealHost).unwrap();
+        let threads = QueryThreads::start(&pharos_replica::host::RealHost, 2).unwrap();
         let on = async |runtime: Handle| runtime.spawn(async move { priority() }).await.unwrap();
         assert_eq!(on(threads.runtimes().background).await, libc::SCHED_IDLE);
         assert_eq!(on(threads.runtimes().rules).await, normal);

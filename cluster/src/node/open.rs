@@ -202,9 +202,7 @@ fn context(node_id: NodeId, log: Arc<Log>, had_others: bool, options: &NodeOptio
         leader_wait_max: options.leader_wait_max,
         metrics: options.metrics.raft.clone(),
         clock: Arc::clone(&options.clock),
-        replays: Arc::new(Semaphore::new(
-            options.checkpoints.replays_at_once(std::thread::available_parallelism().map_or(1, usize::from)),
-        )),
+        replays: Arc::new(Semaphore::new(options.checkpoints.replays_at_once())),
     }
 }
 

@@ -52,6 +52,11 @@ impl ThreadTimes {
         Self::read(Path::new("/proc/thread-self")).unwrap_or_default()
     }
 
+    /// Returns whether the kernel reports these times, which gVisor does not.
+    pub fn are_reported() -> bool {
+        Self::read(Path::new("/proc/thread-self")).is_some()
+    }
+
     fn read(thread: &Path) -> Option<Self> {
         let text = fs::read_to_string(thread.join("schedstat")).ok()?;
         let mut times = text.split(' ').map(|nanoseconds| nanoseconds.parse().ok().map(Duration::from_nanos));

@@ -55,6 +55,8 @@ pub struct ReceiverConfig {
     pub requests_in_flight_max: usize,
     /// The number of requests that may wait. Further ones are rejected with a retryable error.
     pub requests_waiting_max: usize,
+    /// The number of cores that may decode requests.
+    pub cores: usize,
     /// Samples further in the future than this are rejected.
     pub ahead_max: Duration,
     /// The hash seed, which must be random and secret. See [`SeriesHasher`].
@@ -65,13 +67,14 @@ pub struct ReceiverConfig {
 
 impl ReceiverConfig {
     /// Returns the default configuration: [`RequestLimits::default`], a 256 MiB cache (seven million series), 256
-    /// concurrent requests and no waiting ones, and samples up to 10 minutes in the future.
+    /// concurrent requests and no waiting ones, two cores, and samples up to 10 minutes in the future.
     pub fn new(seed: u128) -> Self {
         Self {
             limits: RequestLimits::default(),
             cache_bytes_max: 256 << 20,
             requests_in_flight_max: 256,
             requests_waiting_max: 0,
+            cores: 2,
             ahead_max: Duration::from_secs(600),
             seed,
             metadata_labels: false,
@@ -118,7 +121,6 @@ impl Receiver {
     ) -> Arc<Self> {
         let cache = Arc::new(SeriesCache::new(config.cache_bytes_max));
         let generation_ends = clock.monotonic() + CACHE_GENERATION;
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
 
         Arc::new(Self {
             decoder: Decoder::new(cache.clone(), SeriesHasher::new(config.seed), config.limits)
@@ -132,7 +134,7 @@ impl Receiver {
             computing: WorkTimer::default(),
             delays: PushDelays::default(),
             metrics,
-            decoders: Arc::new(Semaphore::new(DECODERS_PER_CORE * cores)),
+            decoders: Arc::new(Semaphore::new(DECODERS_PER_CORE * config.cores)),
             ahead_ms: config.ahead_max.as_millis() as TimestampMs,
             senders: Senders::default(),
             scratches: Mutex::default(),

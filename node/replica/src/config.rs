@@ -21,6 +21,8 @@ pub const HEAD_DIR: &str = "head";
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub storage_path: PathBuf,
+    /// The number of cores for which the node starts threads and divides its work.
+    pub cores: usize,
     /// The URL of the object store. `None` means a directory in the storage path.
     pub object_store: Option<String>,
     /// How long an object is kept after no manifest references it any more.

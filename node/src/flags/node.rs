@@ -16,6 +16,8 @@ const QUERY_MARGIN: Duration = Duration::from_secs(5 * 60);
 const DELETE_DELAY_MIN: Duration = Duration::from_secs(15 * 60);
 /// The default leaves three minutes for retries and a failover before five minutes of samples are at risk.
 const SHIP_INTERVAL_DEFAULT: Duration = Duration::from_secs(120);
+const CORES: &str = "cpu.cores";
+const CORES_MAX: usize = 1_024;
 const RETENTION_NOTICE: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<NodeConfig, FlagError> {
@@ -23,6 +25,7 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
     let has = |feature: &str| features.iter().any(|name| name == feature);
     Ok(NodeConfig {
         storage_path: PathBuf::from(&texts["storage.path"]),
+        cores: cores(read)?,
         object_store: Some(texts["object-store"].clone()).filter(|url| !url.is_empty()),
         object_delete_delay: delete_delay(read)?,
         restore_from: restore_from(read)?,
@@ -92,6 +95,14 @@ fn has_local_store(read: &FlagReader<'_>) -> bool {
     let storage_path = std::path::absolute(&read.0["storage.path"]);
     let is_inside = |dir: &str| storage_path.is_ok_and(|storage_path| Path::new(dir).starts_with(storage_path));
     url.is_empty() || url.strip_prefix("file://").is_some_and(is_inside)
+}
+
+fn cores(read: &FlagReader<'_>) -> Result<usize, FlagError> {
+    match read.number_unless_empty(CORES, 1)? {
+        Some(cores) if cores > CORES_MAX => Err(read.error(CORES, format!("must be at most {CORES_MAX}"))),
+        Some(cores) => Ok(cores),
+        None => Ok(crate::machine::cores(read.memory_limit("memory.limit")?)),
+    }
 }
 
 fn delete_delay(read: &FlagReader<'_>) -> Result<Duration, FlagError> {

@@ -388,6 +388,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "Memory that the node divides among heads, queries, request bodies and caches, such as 4GB. Default: the memory of the cgroup or the machine.",
     ),
     text(
+        "cpu.cores",
+        "N",
+        "",
+        "Number of cores for which the node starts threads. Default: those of the cgroup, rounded up, or of the machine, but at most one for each 128MB of --memory.limit.",
+    ),
+    text(
         "cluster.partitions",
         "N",
         "24",

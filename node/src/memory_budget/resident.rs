@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::available::field_bytes;
+use crate::machine::field_bytes;
 
 /// Returns the IDs of the child processes. The kernel lists them by the thread that has started them.
 pub(super) fn children() -> Vec<String> {
@@ -13,7 +13,23 @@ pub(super) fn children() -> Vec<String> {
 
 /// Returns 0 if the system does not report it.
 pub(crate) fn bytes(children: &[String]) -> usize {
-    let of_process = |id: &str| field_bytes(&fs::read_to_string(format!("/proc/{id}/status")).ok()?, "RssAnon:");
+    let of_process = |id: &str| in_status(&fs::read_to_string(format!("/proc/{id}/status")).ok()?);
     let sum: u64 = children.iter().map(String::as_str).chain(["self"]).filter_map(of_process).sum();
     usize::try_from(sum).unwrap_or(usize::MAX)
+}
+
+/// gVisor reports only the total, which includes mapped files.
+fn in_status(status: &str) -> Option<u64> {
+    field_bytes(status, "RssAnon:").or_else(|| field_bytes(status, "VmRSS:"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_total_counts_only_if_the_anonymous_memory_is_unknown() {
+        assert_eq!(in_status("VmRSS:\t 8 kB\nRssAnon:\t 3 kB\n"), Some(3 << 10));
+        assert_eq!(in_status("VmRSS:\t 8 kB\n"), Some(8 << 10));
+    }
 }

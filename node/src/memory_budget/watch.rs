@@ -13,8 +13,8 @@ use prometheus::IntGauge;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::{MemoryShares, available, resident};
-use crate::App;
+use super::{MemoryShares, resident};
+use crate::{App, machine};
 
 /// A query can fill about 125 MB in this time.
 const INTERVAL: Duration = Duration::from_millis(125);
@@ -98,6 +98,9 @@ impl MemoryWatch {
             return_freed_memory_at_once,
         };
 
+        if resident::bytes(&[]) == 0 {
+            warn!("/proc does not report the memory of this process, so only estimates limit the memory of queries");
+        }
         app.tasks.spawn("real memory", Need::Optional, watch, Self::run);
         Ok(())
     }
@@ -169,7 +172,7 @@ impl MemoryWatch {
 /// Returns the current limit. If it has changed, the share of the heads follows it, unless a flag has fixed that.
 fn follow_limit(app: &App, before: Option<usize>) -> usize {
     let flag = app.flags.memory_limit_bytes;
-    let available = available::bytes();
+    let available = machine::memory_bytes();
     let shares = MemoryShares::within(flag.unwrap_or(available), &app.flags);
     let limit = shares.real_limit(available);
     if before.is_some_and(|before| before != limit) {

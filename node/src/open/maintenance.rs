@@ -27,8 +27,7 @@ pub(super) fn start(
     retention: Retention,
     tasks: &Tasks,
 ) -> Result<Admin, OpenError> {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let merges_at_once = merges_at_once(cores, shares.limit as u64);
+    let merges_at_once = merges_at_once(config.cores, shares.limit as u64);
     let maintenance = Maintenance {
         local: local.clone(),
         peers: local.is_clustered.then(|| local.locator.liveness.clone()),

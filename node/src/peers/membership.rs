@@ -128,6 +128,7 @@ impl ClusterOpener<'_> {
             checkpoints: CheckpointPolicy {
                 age_max: self.config.checkpoint_interval,
                 replay_bytes_max: self.replay_bytes,
+                replay_cores: self.config.cores,
                 ..CheckpointPolicy::default()
             },
             leader_wait_max: LEADER_WAIT_MAX,

@@ -70,6 +70,7 @@ fn receiver(store: &OpenStore, flags: &ServerFlags, connections_max: usize) -> R
         metadata_labels: flags.feature("type-and-unit-labels"),
         cache_bytes_max: store.shares.series_cache_max(),
         requests_waiting_max: connections_max.saturating_sub(CONNECTIONS_WITHOUT_WAITING_PUSHES),
+        cores: flags.node.cores,
         ..ReceiverConfig::new(u128::from_le_bytes(random_bytes()?))
     };
     Ok(Receiver::new(
@@ -103,6 +104,7 @@ fn scraping_context(
         query_memory: store.memory.clone(),
         deadlines: node.deadlines.clone(),
         starvation_listener: Arc::new(StarvationAnnouncer::new(Arc::clone(node))),
-        threads: ScrapeThreads::start(&*node.host).map_err(|error| StartError::Scrape(error.to_string()))?,
+        threads: ScrapeThreads::start(&*node.host, node.cores)
+            .map_err(|error| StartError::Scrape(error.to_string()))?,
     })
 }

@@ -80,6 +80,7 @@ fn engine(store: &OpenStore, flags: &ServerFlags, loaded: &Loaded) -> Result<Eng
         type_and_unit_labels: flags.feature("type-and-unit-labels"),
         use_start_timestamps: flags.feature("use-start-timestamps"),
         subquery_step: loaded.config.global.evaluation_interval.as_std(),
+        parallelism: flags.node.cores,
         ..EngineOptions::default()
     };
 

@@ -43,7 +43,7 @@ impl OpenStore {
         let retention = Retention::new(&flags.node);
         retention.register(&registry)?;
 
-        let query_threads = QueryThreads::start(&*process.host).map_err(StartError::Threads)?;
+        let query_threads = QueryThreads::start(&*process.host, flags.node.cores).map_err(StartError::Threads)?;
         let shares = MemoryShares::of(flags);
         shares.publish(&registry)?;
         let memory = MemoryBudget::new(shares.queries);

@@ -23,12 +23,12 @@ pub(crate) struct ScrapeThreads {
 }
 
 impl ScrapeThreads {
-    pub(crate) fn start(host: &dyn Host) -> io::Result<Self> {
+    pub(crate) fn start(host: &dyn Host, cores: usize) -> io::Result<Self> {
         if !host.has_own_process() {
             return Ok(Self { runtimes: Arc::from([Handle::current()]), _running: Vec::new() });
         }
 
-        let count = thread::available_parallelism().map_or(1, |cores| (cores.get() / CORES_PER_THREAD).max(1));
+        let count = (cores / CORES_PER_THREAD).max(1);
         let mut runtimes = Vec::new();
         let mut running = Vec::new();
         for at in 0..count {

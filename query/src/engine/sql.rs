@@ -28,6 +28,10 @@ use crate::sql::{Catalog, Format, Host, Job, Output, OutputSender, PromqlCall, S
 use crate::value::{QueryOutcome, QueryStats};
 use crate::warning::Warning;
 
+/// Each thread of a statement has its own buffers in every operator. On a large machine, they alone would exceed a small
+/// limit on memory.
+const BYTES_PER_THREAD_MIN: usize = 16 << 20;
+
 /// A SQL statement and its caller.
 pub struct SqlRequest {
     pub tenant: TenantId,
@@ -123,7 +127,8 @@ impl Statement {
         let Self { engine, request, times, registered, out } = self;
         engine.source.refresh_layouts().await?;
         let SqlRequest { tenant, text, rows_max, format, .. } = request;
-        let threads = engine.options.parallelism.max(1);
+        let threads =
+            engine.options.parallelism.min(context.query.limits.memory_bytes_max / BYTES_PER_THREAD_MIN).max(1);
         let job = Job { text: text.clone(), now_ms: times.start_ms, rows_max: *rows_max, format: *format, threads };
         let is_background = registered.priority() == Priority::Background;
         let demoted = async {

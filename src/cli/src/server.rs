@@ -68,6 +68,7 @@ fn serve(
     install_crypto();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
+        .worker_threads(flags.node.cores)
         .thread_name("pharos")
         .thread_stack_size(pharos_query::THREAD_STACK_BYTES)
         .build()?;

@@ -162,7 +162,7 @@ impl Bench {
         let clock = Arc::new(ManualClock::at(BEGIN));
         let registry = Registry::new();
         let agreed = Arc::new(AgreedClock::new(clock.clone(), ClockMetrics::register(&registry).unwrap()));
-        let threads = QueryThreads::start(&RealHost).unwrap();
+        let threads = QueryThreads::start(&RealHost, 2).unwrap();
         let memory = MemoryBudget::new(1 << 30);
         let context = crate::NodeContext {
             host: Arc::new(RealHost),
@@ -379,7 +379,7 @@ fn scenarios() -> Vec<PathBuf> {
 
 #[test]
 fn an_hour_of_rules_is_as_with_prometheus() {
-    let threads = QueryThreads::start(&RealHost).unwrap();
+    let threads = QueryThreads::start(&RealHost, 2).unwrap();
     for folder in scenarios() {
         let of_folder = folder.clone();
         let run = threads.runtimes().rules.spawn(async move { Box::pin(run(&of_folder)).await });

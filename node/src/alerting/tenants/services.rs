@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io, thread};
+use std::{fmt, io};
 
 use futures::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
@@ -206,7 +206,7 @@ impl<S: Service> Services<S> {
         let mut threads = self.threads.lock();
         let threads = match &mut *threads {
             Some(threads) => threads,
-            none => none.insert(start_threads(S::NAME)?),
+            none => none.insert(start_threads(S::NAME, self.node.cores)?),
         };
         let _runtime = threads.handle().enter();
 
@@ -305,8 +305,7 @@ impl<S: Service> Services<S> {
     }
 }
 
-fn start_threads(service: &str) -> io::Result<OwnedRuntime> {
-    let cores = thread::available_parallelism().map_or(1, usize::from);
+fn start_threads(service: &str, cores: usize) -> io::Result<OwnedRuntime> {
     OwnedRuntime::start(
         Builder::new_multi_thread()
             .worker_threads((cores / CORES_PER_THREAD).max(THREADS_MIN))

@@ -75,7 +75,6 @@ fn build_info_fields() -> Value {
 
 pub(crate) async fn runtime_info(State(app): State<Arc<App>>) -> Response {
     let config = app.config();
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
 
     success(&json!({
@@ -87,7 +86,7 @@ pub(crate) async fn runtime_info(State(app): State<Arc<App>>) -> Response {
         "lastConfigTime": rfc3339_millis(config.loaded_ms),
         "corruptionCount": app.node.corruptions(),
         "goroutineCount": 0,
-        "GOMAXPROCS": threads,
+        "GOMAXPROCS": app.flags.node.cores,
         "GOMEMLIMIT": 0,
         "GOGC": "",
         "GODEBUG": "",

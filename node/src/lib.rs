@@ -100,7 +100,6 @@ use crate::flags::ServerFlags;
 use alerting::alertmanager::OwnAlertmanager;
 pub use alerting::instance::AlertmanagerInstance;
 pub use alerting::replay::{ReplayRefused, RuleSet};
-pub use alerting::rule_status::AlertLists;
 use alerting::rules::Rules;
 pub use alerting::rules::elements;
 pub use alerting::{backfill, backtest, cluster_move, silences, tenants};

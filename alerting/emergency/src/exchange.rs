@@ -11,6 +11,7 @@ use pharos_ingest::scrape::ScrapeStatus;
 use pharos_model::{Clock, NodeId, PartitionId, TenantId};
 use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::manager::{EvaluatedGroup, RuleManager};
+use pharos_rules::status::Selection;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
@@ -146,10 +147,10 @@ impl Exchange {
     }
 
     /// Returns the status of a tenant's groups that this node evaluates, as their leader or in an emergency.
-    pub fn evaluated_here(&self, tenant: &str, regular: &RuleManager) -> Vec<EvaluatedGroup> {
+    pub fn evaluated_here(&self, tenant: &str, regular: &RuleManager, selection: &Selection) -> Vec<EvaluatedGroup> {
         let manager = self.managers.lock().get(tenant).and_then(Weak::upgrade);
         let manager = manager.filter(|_| self.role() == Role::Evaluating);
-        manager.as_deref().into_iter().chain([regular]).flat_map(RuleManager::evaluated_here).collect()
+        manager.as_deref().into_iter().chain([regular]).flat_map(|manager| manager.evaluated_here(selection)).collect()
     }
 
     /// Once an evaluation covers a partition, that stays affected until it has a leader.

@@ -30,7 +30,7 @@ use super::recordings::Recordings;
 use super::restore::OutageOptions;
 use super::state::GroupState;
 use super::state_log::{GroupLog, StateLog};
-use super::status::GroupStatus;
+use super::status::{GroupStatus, Selection};
 use super::store::Store;
 use group_runner::GroupRunner;
 use pharos_alerting::notifier::{AlertBatch, Notifier};
@@ -268,10 +268,11 @@ impl RuleManager {
         });
     }
 
-    /// Returns the groups that this node evaluates.
-    pub fn evaluated_here(&self) -> Vec<EvaluatedGroup> {
-        let evaluated_group = |running: &Arc<Running>| running.runner.evaluated_group();
-        self.running.lock().values().filter_map(evaluated_group).collect()
+    /// Returns the selected groups that this node evaluates.
+    pub fn evaluated_here(&self, selection: &Selection) -> Vec<EvaluatedGroup> {
+        let running = self.running.lock();
+        let selected = running.values().filter(|running| selection.has_group(&running.runner.configured));
+        selected.filter_map(|running| running.runner.evaluated_group(selection)).collect()
     }
 
     /// Returns the names of the alerting rules that this node has long been unable to evaluate, by

@@ -1,5 +1,7 @@
 //! The status of a rule group in the format of Prometheus's API. Nodes also exchange it in this format.
 
+mod selection;
+
 use std::collections::BTreeMap;
 
 use pharos_alerting::annotations::Annotations;
@@ -8,6 +10,7 @@ use pharos_model::time::rfc3339_millis;
 use pharos_model::{LabelSet, TimestampMs};
 use serde::{Deserialize, Serialize, Serializer};
 
+pub use self::selection::{AlertLists, Selection};
 use super::alert::{Alert, AlertState, Alerts};
 use super::configured_group::ConfiguredGroup;
 use super::group::{AlertingRule, RecordingRule, Rule};
@@ -99,12 +102,12 @@ pub struct AlertStatus {
 }
 
 impl GroupStatus {
-    pub fn new(configured: &ConfiguredGroup, state: &GroupState) -> Self {
-        let rules = configured.group.rules.iter().zip(&state.rules);
+    pub fn new(configured: &ConfiguredGroup, state: &GroupState, selection: &Selection) -> Self {
+        let rules = configured.group.rules.iter().zip(&state.rules).filter(|(rule, _)| selection.has_rule(rule.name()));
         Self {
             name: configured.group.name.clone(),
             file: configured.file.clone(),
-            rules: rules.map(|(rule, state)| RuleStatus::new(rule, state)).collect(),
+            rules: rules.map(|(rule, state)| RuleStatus::new(rule, state, selection.alerts())).collect(),
             interval: seconds(configured.interval_ms),
             limit: configured.group.limit,
             evaluation_time: state.took.as_secs_f64(),
@@ -114,7 +117,7 @@ impl GroupStatus {
 }
 
 impl RuleStatus {
-    fn new(rule: &Rule, state: &RuleState) -> Self {
+    fn new(rule: &Rule, state: &RuleState, lists: AlertLists) -> Self {
         let evaluated = Evaluated::new(state);
         match rule {
             Rule::Recording(RecordingRule { name, query, labels, .. }) => Self::Recording(RecordingStatus {
@@ -137,7 +140,7 @@ impl RuleStatus {
                         .map(|(name, value)| (name.to_owned(), value.to_owned()))
                         .collect(),
                     annotations: annotations.collect(),
-                    alerts: Some(alerts(&state.alerts)),
+                    alerts: (lists == AlertLists::Included).then(|| alerts(&state.alerts)),
                     evaluated,
                 })
             }

@@ -36,4 +36,6 @@ features! {
     RepairEvidence = 11,
     /// Nodes evaluate the rule files among the documents, and give each other their metrics.
     SharedRules = 11,
+    /// A request for the status of rules may name the groups and rules that it needs.
+    RuleSelection = 11,
 }

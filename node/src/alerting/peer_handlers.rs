@@ -48,8 +48,8 @@ pub(crate) fn serve_tenants(handlers: &Handlers, tenants: &Tenants) {
     handlers.serve_call_or_upload(MESSAGES_BYTES_MAX, tenants, |tenants, from, TenantAlertsRequest(body)| async move {
         tenants.receive(from, body).await.map(|()| Empty)
     });
-    handlers.serve_download(tenants, |tenants, TenantRulesRequest(tenant, lists)| async move {
-        Ok(lists.apply(tenants.evaluated_here(&tenant)))
+    handlers.serve_download(tenants, |tenants, TenantRulesRequest(tenant, selection)| async move {
+        Ok(tenants.evaluated_here(&tenant, &selection))
     });
 }
 

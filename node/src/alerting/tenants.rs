@@ -25,7 +25,7 @@ use pharos_rpc::peers::CallError;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::Group;
 use pharos_rules::manager::{EvaluatedGroup, RuleManager, Settings};
-use pharos_rules::status::GroupStatus;
+use pharos_rules::status::{GroupStatus, Selection};
 use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::runtime::Handle;
@@ -39,7 +39,6 @@ use self::services::{Metrics, Services};
 use super::alertmanager::OwnAlertmanager;
 use super::instance::AlertmanagerInstance;
 use super::objects::ObjectsByTenant;
-use super::rule_status::AlertLists;
 use super::rules::{ClusterStore, Rules};
 use crate::flags::ServerFlags;
 use crate::{Completeness, Node};
@@ -105,18 +104,25 @@ impl Tenants {
         self.objects.send_replace(objects);
     }
 
-    /// Returns the status of a tenant's groups in the whole cluster, with their namespaces as files.
+    /// Returns a tenant's groups, each with its namespace.
+    pub async fn groups_by_namespace(&self, tenant: &TenantId) -> Result<Vec<(String, Arc<ConfiguredGroup>)>, String> {
+        let prefix_bytes = group_names::file(tenant, "").len();
+        let groups = self.configured_groups(tenant).await?;
+        Ok(groups.into_iter().map(|group| (group.file[prefix_bytes..].to_owned(), group)).collect())
+    }
+
+    /// Returns the status of a tenant's selected groups in the whole cluster, with their namespaces as files.
     pub async fn rule_groups(
         &self,
         tenant: &TenantId,
-        lists: AlertLists,
+        selection: &Selection,
         completeness: Completeness,
         memory: &Account,
     ) -> Result<ClusterResponse<Vec<GroupStatus>>, String> {
         let Some(ruler) = self.rulers.current(tenant).await? else {
             return Ok(ClusterResponse { merged: Vec::new(), warnings: Vec::new() });
         };
-        let groups = self.node.rule_groups(&ruler.manager, Some(tenant), lists, completeness, memory).await;
+        let groups = self.node.rule_groups(&ruler.manager, Some(tenant), selection, completeness, memory).await;
         let mut groups = groups.map_err(|error| error.to_string())?;
         let prefix_bytes = group_names::file(tenant, "").len();
         for group in &mut groups.merged {
@@ -176,10 +182,10 @@ impl Tenants {
         self.node.limits().of(tenant).evaluation_delay_ms(self.default_delay_ms(&config, namespace, name))
     }
 
-    pub(crate) fn evaluated_here(&self, tenant: &str) -> Vec<EvaluatedGroup> {
+    pub(crate) fn evaluated_here(&self, tenant: &str, selection: &Selection) -> Vec<EvaluatedGroup> {
         self.rulers
             .get(tenant)
-            .map(|ruler| self.node.emergency.evaluated_here(tenant, &ruler.manager))
+            .map(|ruler| self.node.emergency.evaluated_here(tenant, &ruler.manager, selection))
             .unwrap_or_default()
     }
 

@@ -26,7 +26,7 @@ use crate::recordings::Recordings;
 use crate::resume::AHEAD_MAX_MS;
 use crate::slot::{Due, Slots};
 use crate::state::GroupState;
-use crate::status::GroupStatus;
+use crate::status::{GroupStatus, Selection};
 
 /// The delay before retrying to restore a group's state.
 const RESTORE_PAUSE: Duration = Duration::from_secs(1);
@@ -127,8 +127,8 @@ impl GroupRunner {
         *self.known.lock() = known;
     }
 
-    pub(super) fn evaluated_group(&self) -> Option<EvaluatedGroup> {
-        let status = GroupStatus::new(&self.configured, &self.state()?);
+    pub(super) fn evaluated_group(&self, selection: &Selection) -> Option<EvaluatedGroup> {
+        let status = GroupStatus::new(&self.configured, &self.state()?, selection);
         Some(EvaluatedGroup { file_key: self.configured.file_key.clone(), status })
     }
 

@@ -176,7 +176,7 @@ async fn a_group_is_evaluated_at_each_slot_of_its_leader() {
     bench.pass(30).await;
     let written = bench.samples("r");
     assert!(written <= 4 && !bench.has_ended("r"), "another node goes on with the series");
-    assert!(bench.manager.evaluated_here().is_empty());
+    assert!(bench.manager.evaluated_here(&Selection::EVERYTHING).is_empty());
     assert_eq!(bench.metric("prometheus_rule_group_last_duration_seconds"), None);
     assert_eq!(bench.metric("prometheus_rule_group_iterations_total"), Some(written as f64), "counters stay");
     assert_eq!(bench.metric("prometheus_rule_evaluation_failures_total"), Some(0.0));
@@ -226,7 +226,7 @@ async fn when_the_node_ends_alerts_stay_known_and_nothing_begins() {
     bench.apply("{record: r, expr: up}").await;
     bench.pass(20).await;
     assert_eq!(bench.samples("r"), 0);
-    let evaluated_group = bench.manager.evaluated_here();
+    let evaluated_group = bench.manager.evaluated_here(&Selection::EVERYTHING);
     assert_eq!((evaluated_group.len(), evaluated_group[0].status.rules[0].name()), (1, "A"));
 }
 
@@ -251,7 +251,7 @@ async fn alerts_fire_on_while_an_evaluation_lasts_or_fails() {
     bench.pass(70).await;
     assert!(bench.notified()[0].1 && !bench.has_ended("ALERTS"));
     assert!(bench.metric("prometheus_rule_evaluation_failures_total") >= Some(3.0));
-    let evaluated_group = bench.manager.evaluated_here().remove(0);
+    let evaluated_group = bench.manager.evaluated_here(&Selection::EVERYTHING).remove(0);
     let super::super::status::RuleStatus::Alerting(rule) = &evaluated_group.status.rules[0] else {
         panic!("{evaluated_group:?}")
     };
@@ -322,7 +322,7 @@ async fn rules_that_read_nothing_of_each_other_are_evaluated_side_by_side() {
     bench.store.respond(Duration::from_secs(1), None);
     bench.apply("{record: a, expr: up}, {record: b, expr: up}, {record: c, expr: up}, {record: d, expr: c}").await;
     bench.pass(15).await;
-    let took = bench.manager.evaluated_here()[0].status.evaluation_time;
+    let took = bench.manager.evaluated_here(&Selection::EVERYTHING)[0].status.evaluation_time;
     assert!((3.0..3.5).contains(&took), "the group's own turn and another one, then the one that reads: {took}");
     assert!(bench.samples("d") >= 1);
 }
@@ -352,11 +352,11 @@ async fn another_node_knows_all_alerts_before_it_evaluates() {
 
     bench.set_leader(false);
     bench.pass(1).await;
-    assert!(bench.manager.evaluated_here().is_empty());
+    assert!(bench.manager.evaluated_here(&Selection::EVERYTHING).is_empty());
     bench.set_leader(true);
     bench.pass(1).await;
     assert_eq!(last(&bench), before, "the same is told, by another node");
-    let evaluated_group = bench.manager.evaluated_here().remove(0).status;
+    let evaluated_group = bench.manager.evaluated_here(&Selection::EVERYTHING).remove(0).status;
     assert_eq!(evaluated_group.last_evaluation, "0001-01-01T00:00:00Z", "which has evaluated nothing yet");
     let super::super::status::RuleStatus::Alerting(rule) = &evaluated_group.rules[0] else {
         panic!("{evaluated_group:?}")

@@ -174,7 +174,7 @@ async fn a_late_sample_makes_no_rule_fail_when_the_leader_changes() {
     bench.store.put("up", "1", bench.clock.now_ms() - 1500, 2.0);
     bench.set_leader(true);
     bench.pass(1).await;
-    let evaluated_group = bench.manager.evaluated_here().remove(0).status;
+    let evaluated_group = bench.manager.evaluated_here(&Selection::EVERYTHING).remove(0).status;
     let RuleStatus::Recording(rule) = &evaluated_group.rules[0] else { panic!("{evaluated_group:?}") };
     assert_eq!((&*rule.evaluated.health, &*rule.evaluated.last_error), ("ok", ""));
     bench.store.put("up", "1", bench.clock.now_ms(), stale_nan());

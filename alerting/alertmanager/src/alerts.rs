@@ -105,10 +105,15 @@ impl Validity {
 
 impl Alert {
     pub fn fires(&self, as_of: AsOf) -> bool {
+        as_of.now < self.fires_until()
+    }
+
+    /// Returns the first time at which the alert does not fire.
+    fn fires_until(&self) -> TimestampMs {
         match self.end {
-            End::Open => true,
-            End::Resolved(_) => false,
-            End::ExpiresAt(at) | End::TimesOutAt(at) => as_of.now < at,
+            End::Open => TimestampMs::MAX,
+            End::Resolved(_) => TimestampMs::MIN,
+            End::ExpiresAt(at) | End::TimesOutAt(at) => at,
         }
     }
 

@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use pharos_model::TimestampMs;
 
-use super::{Alert, End};
+use super::Alert;
 
 /// The estimated memory of a stored alert without its strings, including its place in a group.
 const ALERT_OVERHEAD_BYTES: usize = 512;
@@ -104,28 +104,19 @@ impl Ends {
     }
 
     fn add(&mut self, alert: &Alert) {
-        let end = fires_until(alert);
+        let end = alert.fires_until();
         *self.counts.entry(end).or_default() += 1;
         self.firing += usize::from(end > self.now);
     }
 
     fn remove(&mut self, alert: &Alert) {
-        let end = fires_until(alert);
+        let end = alert.fires_until();
         let count = self.counts.get_mut(&end).expect("every stored alert of the name is counted");
         *count -= 1;
         if *count == 0 {
             self.counts.remove(&end);
         }
         self.firing -= usize::from(end > self.now);
-    }
-}
-
-/// Returns the first time at which [`Alert::fires`] is false.
-fn fires_until(alert: &Alert) -> TimestampMs {
-    match alert.end {
-        End::Open => TimestampMs::MAX,
-        End::Resolved(_) => TimestampMs::MIN,
-        End::ExpiresAt(at) | End::TimesOutAt(at) => at,
     }
 }
 

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::success;
-use super::targets::masked_labels;
+use super::targets::MaskedLabels;
 
 pub(crate) async fn relabel_steps(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     let pool = required(&params, "scrapePool")?;
@@ -52,7 +52,7 @@ fn steps(rules: &[RelabelConfig], validation: NameValidation, labels: &BTreeMap<
     let step = |rule| {
         keep = keep && relabel::process(&mut labels, std::slice::from_ref(rule), validation);
         let output = if keep { labels.build() } else { LabelSet::default() };
-        json!({"rule": shown(rule), "output": masked_labels(&output), "keep": keep})
+        json!({"rule": shown(rule), "output": MaskedLabels(&output), "keep": keep})
     };
     rules.iter().map(step).collect()
 }

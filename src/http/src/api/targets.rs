@@ -1,5 +1,6 @@
 //! The `targets`, `targets/metadata`, `scrape_pools` and `metadata` endpoints.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,6 +11,8 @@ use pharos_ingest::scrape::target_report::{Family, PoolSnapshots, TargetFilter, 
 use pharos_model::time::rfc3339_millis;
 use pharos_model::{LabelSet, Metadata, TenantId, duration, redact};
 use pharos_node::App;
+use pharos_replica::off_thread;
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use super::super::error::ApiError;
@@ -38,48 +41,82 @@ pub(crate) async fn targets(
     let choice = TargetFilter { pool: params.get("scrapePool").map(str::to_owned), active, dropped };
     let (gathered, _) =
         app.lookups.run_for_status(&tenant, |_| async { Ok(app.targets(&tenant, &choice).await) }).await?;
-    Ok(warned(&targets_data(&gathered.merged, &choice), &gathered.warnings))
+    Ok(off_thread(move || warned(&targets_data(&gathered.merged, &choice), &gathered.warnings)).await)
 }
 
-/// Builds the `data` of a `targets` response from the filtered pools.
-fn targets_data(pools: &PoolSnapshots, choice: &TargetFilter) -> Value {
-    let active: Vec<Value> =
-        pools.iter().flat_map(|(name, pool)| pool.active.iter().map(move |target| shown(name, target))).collect();
-    let dropped: Vec<Value> = pools
-        .iter()
-        .flat_map(|(name, pool)| pool.dropped.iter().map(move |target| (name, target)))
-        .map(|(name, target)| json!({"discoveredLabels": masked_labels(&target.discovered), "scrapePool": name}))
-        .collect();
-    let dropped_counts: Map<String, Value> =
-        pools.iter().filter(|_| choice.dropped).map(|(name, pool)| (name.clone(), pool.dropped_count.into())).collect();
-    json!({
-        "activeTargets": active,
-        "droppedTargets": dropped,
-        "droppedTargetCounts": dropped_counts,
-    })
+/// The `data` of a `targets` response. It borrows the discovered labels, which are most of a large response.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct TargetsData<'a> {
+    active_targets: Vec<ShownTarget<'a>>,
+    dropped_targets: Vec<ShownDroppedTarget<'a>>,
+    dropped_target_counts: BTreeMap<&'a str, usize>,
 }
 
-fn shown(pool: &str, target: &TargetSnapshot) -> Value {
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ShownTarget<'a> {
+    discovered_labels: MaskedLabels<'a>,
+    labels: Map<String, Value>,
+    scrape_pool: &'a str,
+    scrape_node: Option<String>,
+    scrape_url: String,
+    global_url: String,
+    last_error: Cow<'a, str>,
+    last_scrape: String,
+    last_scrape_duration: f64,
+    health: String,
+    scrape_interval: String,
+    scrape_timeout: String,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ShownDroppedTarget<'a> {
+    discovered_labels: MaskedLabels<'a>,
+    scrape_pool: &'a str,
+}
+
+/// The labels that a target has before or during relabeling. They are serialized without their credentials.
+pub(super) struct MaskedLabels<'a>(pub &'a LabelSet);
+
+impl Serialize for MaskedLabels<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|label| (label.name, shown_label(label.name, label.value))))
+    }
+}
+
+fn targets_data<'a>(pools: &'a PoolSnapshots, choice: &TargetFilter) -> TargetsData<'a> {
+    let active = pools.iter().flat_map(|(name, pool)| pool.active.iter().map(move |target| shown(name, target)));
+    let dropped = pools.iter().flat_map(|(name, pool)| {
+        let discovered = pool.dropped.iter().map(|target| MaskedLabels(&target.discovered));
+        discovered.map(move |discovered_labels| ShownDroppedTarget { discovered_labels, scrape_pool: name })
+    });
+    let counts = pools.iter().filter(|_| choice.dropped).map(|(name, pool)| (name.as_str(), pool.dropped_count));
+
+    TargetsData {
+        active_targets: active.collect(),
+        dropped_targets: dropped.collect(),
+        dropped_target_counts: counts.collect(),
+    }
+}
+
+fn shown<'a>(pool: &'a str, target: &'a TargetSnapshot) -> ShownTarget<'a> {
     let last = &target.last;
-    json!({
-        "discoveredLabels": masked_labels(&target.discovered),
-        "labels": label_map(&target.labels),
-        "scrapePool": pool,
-        "scrapeNode": target.node.map(|node| node.to_string()),
-        "scrapeUrl": redact::url(&target.url),
-        "globalUrl": redact::url(&target.global_url),
-        "lastError": redact::urls_in(&last.error),
-        "lastScrape": last.at.map_or_else(|| NEVER.to_owned(), rfc3339_millis),
-        "lastScrapeDuration": last.took.as_secs_f64(),
-        "health": last.health.to_string(),
-        "scrapeInterval": duration::format_ms(target.interval_ms as i64),
-        "scrapeTimeout": duration::format_ms(target.timeout_ms as i64),
-    })
-}
-
-/// Returns the labels that a target has before or during relabeling, without their credentials.
-pub(super) fn masked_labels(labels: &LabelSet) -> Map<String, Value> {
-    labels.iter().map(|label| (label.name.to_owned(), shown_label(label.name, label.value).into())).collect()
+    ShownTarget {
+        discovered_labels: MaskedLabels(&target.discovered),
+        labels: label_map(&target.labels),
+        scrape_pool: pool,
+        scrape_node: target.node.map(|node| node.to_string()),
+        scrape_url: redact::url(&target.url),
+        global_url: redact::url(&target.global_url),
+        last_error: redact::urls_in(&last.error),
+        last_scrape: last.at.map_or_else(|| NEVER.to_owned(), rfc3339_millis),
+        last_scrape_duration: last.took.as_secs_f64(),
+        health: last.health.to_string(),
+        scrape_interval: duration::format_ms(target.interval_ms as i64),
+        scrape_timeout: duration::format_ms(target.timeout_ms as i64),
+    }
 }
 
 pub(crate) async fn scrape_pools(State(app): State<Arc<App>>, TargetTenant(tenant): TargetTenant) -> Response {
@@ -218,7 +255,7 @@ mod tests {
             "scrapeInterval": "1m30s",
             "scrapeTimeout": "10s",
         });
-        let data = targets_data(&pools(), &choice);
+        let data = json!(targets_data(&pools(), &choice));
         assert_eq!(data["activeTargets"][1], down);
         for (key, value) in [("lastError", ""), ("lastScrape", NEVER), ("health", "unknown")] {
             down[key] = value.into();
@@ -243,7 +280,7 @@ mod tests {
         target.global_url = url.into();
         target.last.error = format!("Get \"{url}\": refused");
 
-        let masked = shown("j", &target);
+        let masked = json!(shown("j", &target));
         assert!(!masked.to_string().contains("hunter2"), "{masked}");
         assert_eq!(masked["scrapeUrl"], "http://h/probe?module=icmp&token=xxxxx");
         assert_eq!(masked["discoveredLabels"]["__param_module"], "icmp");
@@ -252,7 +289,7 @@ mod tests {
     #[test]
     fn counts_of_dropped_targets_come_with_them_alone() {
         let choice = TargetFilter { pool: None, active: true, dropped: false };
-        assert_eq!(targets_data(&pools(), &choice)["droppedTargetCounts"], json!({}));
+        assert_eq!(json!(targets_data(&pools(), &choice))["droppedTargetCounts"], json!({}));
     }
 
     #[test]

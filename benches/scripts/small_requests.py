@@ -77,7 +77,7 @@ async def send(nodes: list[Server], rounds: list[list[bytes]], concurrent: int) 
             agent.close()
 
 
-def measure(nodes: list[Server], rounds: list[list[bytes]], shape: Shape) -> dict[str, float]:
+def measure(name: str, nodes: list[Server], rounds: list[list[bytes]], shape: Shape) -> dict[str, float]:
     """Returns the CPU time per sample in µs, and counts per request."""
 
     def counts() -> dict[str, float]:
@@ -89,7 +89,9 @@ def measure(nodes: list[Server], rounds: list[list[bytes]], shape: Shape) -> dic
     began = sum(node.cpu_seconds() for node in nodes)
     asyncio.run(send(nodes, rounds, shape.concurrent))
     # VictoriaMetrics responds before it has stored the samples, and followers apply the last entries later.
-    nodes[0].ask("GET", "/internal/force_flush")
+    if name == PEER:
+        status, body = nodes[0].ask("POST", "/internal/force_flush")
+        assert status == 200, body
     time.sleep(0.5)
     seconds = sum(node.cpu_seconds() for node in nodes) - began
 
@@ -134,14 +136,14 @@ def main() -> None:
     with servers() as group:
         systems = start_systems(group, options)
         rounds = next_rounds(warm_rounds, shapes[0])
-        for nodes in systems.values():
-            measure(nodes, rounds, shapes[0])
+        for name, nodes in systems.items():
+            measure(name, nodes, rounds, shapes[0])
 
         for shape in options.shapes:
             turns = []
             for _ in range(options.turns):
                 rounds = next_rounds(options.rounds, shape)
-                turns.append({name: measure(nodes, rounds, shape) for name, nodes in systems.items()})
+                turns.append({name: measure(name, nodes, rounds, shape) for name, nodes in systems.items()})
 
             print(shape)
             for name in systems:

@@ -57,7 +57,7 @@ def main() -> None:
             copy = [arguments.vmctl, "remote-read", "-s", "--disable-progress-bar", f"--vm-addr=http://127.0.0.1:{theirs.port}"]
             copy += [f"--remote-read-src-addr={url}", f"--remote-read-filter-time-start={start}", "--remote-read-step-interval=day"]
             subprocess.run([*copy, f"--remote-read-use-stream={is_streamed}"], check=True, capture_output=True)
-            eventually("VictoriaMetrics shows them", lambda: theirs.ask("GET", "/internal/force_flush") and samples(theirs, *window))
+            eventually("VictoriaMetrics shows them", lambda: theirs.ask("POST", "/internal/force_flush")[0] == 200 and samples(theirs, *window))
             # VictoriaMetrics stores only 12 significant digits.
             are_equal.append(compare(f"vmctl, streamed {is_streamed}", samples(theirs, *window), expected, 1e-11))
     raise SystemExit(not all(are_equal))

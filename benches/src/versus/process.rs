@@ -274,9 +274,9 @@ impl Server {
 
     /// Makes everything written so far visible to queries.
     pub async fn flush(&self) -> Result<()> {
-        // Prometheus has no flush endpoint, and its writes are visible at once.
-        if self.kind != Kind::Prometheus {
-            self.client.get(self.url("/internal/force_flush")).send().await?;
+        // The writes of the others are visible at once.
+        if self.kind == Kind::VictoriaMetrics {
+            self.client.post(self.url("/internal/force_flush")).send().await?.error_for_status()?;
         }
         Ok(())
     }

@@ -31,6 +31,7 @@ x-node: &node
   depends_on:
     store: {condition: service_healthy}
   read_only: true
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
   stop_grace_period: 1m

@@ -16,6 +16,10 @@ const UNSAFE_LIBRARIES: [&str; 5] = ["libc.", "libc-", "libgcc", "libpthread", "
 
 /// Takes samples until `wait` returns.
 pub(super) fn sample_during(wait: impl FnOnce(), mappings: &[Mapping]) -> Result<Profile, ProfileError> {
+    // After its first failure to create a file, pprof would fail until the process ends.
+    let writable = rustix::fs::access(std::env::temp_dir(), rustix::fs::Access::WRITE_OK);
+    writable.map_err(|error| ProfileError::Sampler(std::io::Error::from(error).into()))?;
+
     let builder = pprof::ProfilerGuardBuilder::default().frequency(SAMPLES_PER_SECOND).blocklist(&UNSAFE_LIBRARIES);
     let sampler = builder.build().map_err(|error| match error {
         pprof::Error::Running => ProfileError::Running,

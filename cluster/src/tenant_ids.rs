@@ -6,7 +6,9 @@ use pharos_model::TenantId;
 /// nothing.
 pub fn in_document(name: &str) -> Result<TenantId, String> {
     if name.starts_with('*') || name.ends_with('*') {
-        return Err(format!("tenant id `{name}` looks like a pattern, which is not supported: name each tenant"));
+        return Err(format!(
+            "tenant id `{name}` looks like a pattern: name each tenant, or use the key tenant_patterns of auth.yml, limits.yml or views.yml"
+        ));
     }
     TenantId::new(name).map_err(|error| error.to_string())
 }

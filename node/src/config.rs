@@ -2,6 +2,7 @@
 //! document. A failed reload keeps the old configuration.
 
 mod of_cluster;
+mod newer_keys;
 mod removals;
 mod report;
 mod source;
@@ -342,6 +343,8 @@ impl App {
         if [LIMITS_DOCUMENT, RETENTION_DOCUMENT, AUTH_DOCUMENT].contains(&name) {
             check_unambiguous(text)?;
         }
+        newer_keys::check(name, text, |feature| self.node.cluster.supports(feature))?;
+        self.views.check_grants(name, text)?;
 
         match name {
             DROP_DOCUMENT => check_unambiguous(text).and_then(|()| DropDocument::read(text)).map(|_| Vec::new()),

@@ -147,6 +147,7 @@ pub struct Node {
     usage: UsageSource,
     source: Arc<dyn SeriesSource>,
     partial_reads: read::partial::PartialReads,
+    known_tenants: read::tenants::KnownTenants,
     worker: Worker,
     /// The scrapes and rule evaluations in progress.
     deadlines: Deadlines,

@@ -85,6 +85,7 @@ impl Node {
             tasks,
             store_monitor,
             is_restored,
+            known_tenants: Default::default(),
             dropping: crate::dropping::Dropping::default(),
             deadlines: pharos_overload::Deadlines::default(),
             gaps,

@@ -23,12 +23,13 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
+use pharos_auth::{AUTH_DOCUMENT, Policy};
 use pharos_cluster::meta::{Document, Documents};
 use pharos_http_client::ClientContext;
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{ReadScope, TenantId, TimeRange, regex};
-use pharos_query::QueryRange;
-use pharos_query::view::{Backend, RemoteSource, View, ViewSource, Views};
+use pharos_query::view::{Backend, ExpandedView, RemoteSource, SourceError, View, ViewSource, Views};
+use pharos_query::{QueryError, QueryRange};
 use pharos_remote_write::Clients;
 use pharos_replica::off_thread;
 use pharos_watch::Latest;
@@ -89,6 +90,25 @@ impl Views for ClusterViews {
         self.current()?.get(name).map(|open| Arc::clone(&open.view))
     }
 
+    fn expand(&self, view: Arc<View>, allows_partial: bool) -> BoxFuture<'_, Result<ExpandedView, QueryError>> {
+        Box::pin(async move {
+            if view.patterns.is_empty() {
+                return Ok((view, None));
+            }
+
+            let (mut tenants, warning) = match self.node.list_tenants().await {
+                Ok(tenants) => (tenants, None),
+                Err(reason) => {
+                    let error = SourceError::Unavailable(format!("cannot list the newest tenants: {reason}"));
+                    (self.node.last_known_tenants(), Some(view.leave_out("tenant_patterns", error, allows_partial)?))
+                }
+            };
+            let deletions = self.node.meta().deletions();
+            tenants.retain(|tenant| !deletions.is_deleting(tenant.as_str()) && !self.contains(tenant.as_str()));
+            Ok((Arc::new(view.with_matches(tenants)?), warning))
+        })
+    }
+
     fn limit_reads(&self, scope: ReadScope) -> ReadScope {
         self.node.limit_reads(scope)
     }
@@ -147,6 +167,30 @@ impl ClusterViews {
             for (source, config) in view.sources.iter().filter(|(_, config)| !config.urls.is_empty()) {
                 let client = SourceClient::new(config, &self.clients);
                 client.map_err(|error| format!("source {source} of view {name}: {error}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if, with this new version of a document, a pattern of `auth.yml` would let somebody read a view. The
+    /// sources of that view may lie outside the pattern.
+    pub(crate) fn check_grants(&self, name: &str, text: &str) -> Result<(), String> {
+        let documents = self.documents.latest();
+        let stored = |name: &str| documents.get(name).map_or("", |document| document.current().content.as_str());
+        let (auth, views) = match name {
+            AUTH_DOCUMENT => (text, stored(VIEWS_DOCUMENT)),
+            VIEWS_DOCUMENT => (stored(AUTH_DOCUMENT), text),
+            _ => return Ok(()),
+        };
+
+        let (Ok(Some(policy)), Ok(views)) = (Policy::read(auth), document::read(views, &self.dir)) else {
+            return Ok(());
+        };
+        for pattern in policy.read_patterns() {
+            if let Some(view) = views.keys().find(|view| pattern.matches(view.as_str())) {
+                return Err(format!(
+                    "the pattern {pattern} of auth.yml would grant the view {view} with all its sources: rename the view, and grant it by its name"
+                ));
             }
         }
         Ok(())
@@ -251,7 +295,8 @@ impl ClusterViews {
             };
             sources.push(ViewSource { name: source, backend });
         }
-        let view = View { name, cluster: self.node.cluster_id().to_owned(), label: config.label, sources };
+        let cluster = self.node.cluster_id().to_owned();
+        let view = View { name, cluster, label: config.label, sources, patterns: config.tenant_patterns };
         OpenView { view: Arc::new(view), remotes }
     }
 }

@@ -14,12 +14,13 @@ mod plan;
 
 mod combine;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use pharos_model::{ReadScope, Sample, TenantId};
+use pharos_model::{ReadScope, Sample, TenantId, TenantPattern};
 use tokio::time::Instant;
 
 pub(crate) use self::combine::{Part, combine, series_bytes};
@@ -33,10 +34,21 @@ use crate::source::RemoteMemory;
 use crate::value::{HistogramSample, Point, QueryOutcome, Series, Value, VectorElement};
 use crate::warning::{Warning, WarningKind};
 
+/// Maximum number of tenants that the patterns of a view may match. A query sends requests to all of them at once.
+const MATCHED_TENANTS_MAX: usize = 1_000;
+
+/// A view with a source for each tenant that its patterns match, and a warning if some may be missing.
+pub type ExpandedView = (Arc<View>, Option<Warning>);
+
 /// The views that an engine serves: those of a cluster's document, or those of a test.
 pub trait Views: fmt::Debug + Send + Sync {
     /// Returns the view with this name. It is called for every query, so it must be cheap.
     fn get(&self, name: &str) -> Option<Arc<View>>;
+
+    /// Applies the view's patterns to the tenants that exist now. Without other tenants, there is nothing to add.
+    fn expand(&self, view: Arc<View>, _allows_partial: bool) -> BoxFuture<'_, Result<ExpandedView, QueryError>> {
+        Box::pin(async { Ok((view, None)) })
+    }
 
     /// Adds the limits of a tenant that is a source.
     fn limit_reads(&self, scope: ReadScope) -> ReadScope;
@@ -61,24 +73,26 @@ pub trait Views: fmt::Debug + Send + Sync {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct View {
     pub name: TenantId,
     /// The ID of the cluster. With the name, it identifies the view in a read path.
     pub cluster: String,
     /// The label whose value is the name of a series' source.
     pub label: String,
-    /// It is empty only if a restore has lost the view's definition.
+    /// It and `patterns` are both empty only if a restore has lost the view's definition.
     pub sources: Vec<ViewSource>,
+    /// Each tenant that matches one becomes a source with its ID as the name, unless it already is a source.
+    pub patterns: Vec<TenantPattern>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ViewSource {
     pub name: String,
     pub backend: Backend,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Backend {
     /// A tenant of the engine that serves the view.
     Tenant(TenantId),
@@ -129,7 +143,7 @@ pub enum SourceError {
 impl View {
     /// Fails if the view has no definition, because an empty result would resolve alerts.
     pub fn check_defined(&self) -> Result<(), QueryError> {
-        if !self.sources.is_empty() {
+        if !self.sources.is_empty() || !self.patterns.is_empty() {
             return Ok(());
         }
         let text = format!("the sources of view {} were not in the backup: push views.yml again", self.name);
@@ -137,9 +151,33 @@ impl View {
     }
 
     /// Returns the sources that are this tenant of the view's own cluster.
-    pub fn sources_of(&self, tenant: &TenantId) -> Vec<SourceScope<'_>> {
-        let own = self.sources.iter().filter(|source| matches!(&source.backend, Backend::Tenant(it) if it == tenant));
-        own.map(|source| SourceScope { label: &self.label, source: &source.name, enforced: &[] }).collect()
+    pub fn sources_of<'a>(&'a self, tenant: &'a TenantId) -> Vec<SourceScope<'a>> {
+        let names = self.names_of(tenant).chain(self.adds(tenant).then_some(tenant.as_str()));
+        names.map(|source| SourceScope { label: &self.label, source, enforced: &[] }).collect()
+    }
+
+    /// Returns the view with the sources that its patterns select among `tenants`.
+    pub fn with_matches(&self, tenants: BTreeSet<TenantId>) -> Result<Self, QueryError> {
+        let matched: Vec<TenantId> = tenants.into_iter().filter(|tenant| self.adds(tenant)).collect();
+        if matched.len() > MATCHED_TENANTS_MAX {
+            let name = &self.name;
+            let text = format!("the tenant_patterns of view {name} match more than {MATCHED_TENANTS_MAX} tenants");
+            return Err(QueryError::Execution(text));
+        }
+
+        let mut view = self.clone();
+        let source = |tenant: TenantId| ViewSource { name: tenant.to_string(), backend: Backend::Tenant(tenant) };
+        view.sources.extend(matched.into_iter().map(source));
+        Ok(view)
+    }
+
+    fn adds(&self, tenant: &TenantId) -> bool {
+        self.patterns.iter().any(|pattern| pattern.matches(tenant.as_str())) && self.names_of(tenant).next().is_none()
+    }
+
+    fn names_of<'a>(&'a self, tenant: &'a TenantId) -> impl Iterator<Item = &'a str> {
+        let is_own = move |source: &&ViewSource| matches!(&source.backend, Backend::Tenant(it) if it == tenant);
+        self.sources.iter().filter(is_own).map(|source| source.name.as_str())
     }
 
     /// Returns the read path for the requests to the sources. Fails if the query has been here before.

@@ -96,16 +96,12 @@ fn a_form_may_come_in_parts() {
 }
 
 #[test]
-fn an_empty_response_notes_that_its_tenant_has_no_series() {
+fn an_empty_response_notes_that_its_tenant_does_not_exist() {
     let node = Node::start(NO_SCRAPES, &[]);
     assert_eq!(node.write(&[(&[("__name__", "a")], &[(now_ms(), 1.0)])]).0, 204);
     for path in ["query?query=a", "query_exemplars?query=a", "labels", "series?match[]=a"] {
         let request = |tenant: &str| node.post(&format!("/api/v1/{path}"), &[("x-scope-orgid", tenant)], b"").1;
-        assert!(
-            request("other").contains("tenant \\\"other\\\" has no current series"),
-            "{path}: {}",
-            request("other")
-        );
+        assert!(request("other").contains("tenant \\\"other\\\" does not exist"), "{path}: {}", request("other"));
         assert!(!request("").contains("infos"), "{path}: {}", request(""));
     }
 }

@@ -38,4 +38,6 @@ features! {
     SharedRules = 11,
     /// A request for the status of rules may name the groups and rules that it needs.
     RuleSelection = 11,
+    /// Documents select tenants by patterns and by a label, and an index lookup lists the tenants.
+    TenantPatterns = 11,
 }

@@ -40,6 +40,7 @@ pub mod string_list;
 pub mod summary;
 pub mod supervisor;
 pub mod tenant;
+pub mod tenant_pattern;
 pub mod text;
 
 pub use clock::Clock;
@@ -61,4 +62,5 @@ pub use scope::{ReadScope, TenantScope};
 pub use string_list::StringList;
 pub use supervisor::Supervisor;
 pub use tenant::{TenantId, TenantIdError};
+pub use tenant_pattern::TenantPattern;
 pub use time::{BlockSpan, TimeRange, TimestampMs};

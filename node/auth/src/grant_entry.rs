@@ -1,11 +1,12 @@
 //! An entry of `grants` in `auth.yml`.
 
 use pharos_cluster::tenant_ids;
-use pharos_model::Matcher;
 use pharos_model::scope::TENANT_LABEL;
+use pharos_model::{Matcher, TenantPattern};
 use pharos_promql::{ParserOptions, parse_metric_selector};
 use serde::{Deserialize, Deserializer};
 
+use super::granted_tenants::GrantedTenants;
 use super::identity::{Grant, Role};
 
 /// Stands for every tenant in a grant.
@@ -16,6 +17,7 @@ const ALL_TENANTS: &str = "*";
 pub(super) struct GrantEntry {
     pub roles: Vec<Role>,
     pub tenants: Vec<String>,
+    pub tenant_patterns: Vec<String>,
     /// A series selector.
     #[serde(deserialize_with = "present")]
     pub matchers: Option<String>,
@@ -44,21 +46,34 @@ impl GrantEntry {
         Ok(Some(matchers))
     }
 
+    pub(super) fn has_tenants(&self) -> bool {
+        !self.tenants.is_empty() || !self.tenant_patterns.is_empty()
+    }
+
     pub(super) fn expand(&self) -> Result<Vec<Grant>, String> {
-        if self.roles == [Role::Operator] && self.tenants.is_empty() {
-            return Ok(vec![Grant { role: Role::Operator, tenant: None }]);
+        if self.roles == [Role::Operator] && !self.has_tenants() {
+            return Ok(vec![Grant { role: Role::Operator, tenants: GrantedTenants::All }]);
         }
         if self.roles.contains(&Role::Operator) {
             return Err("the role operator covers the whole cluster, so it needs its own grant without tenants".into());
         }
-        if self.roles.is_empty() || self.tenants.is_empty() {
+        if self.roles.is_empty() || !self.has_tenants() {
             return Err("a grant needs roles and tenants".to_owned());
         }
+
+        let named = self.tenants.iter().map(|name| match name.as_str() {
+            ALL_TENANTS => Ok(GrantedTenants::All),
+            id => {
+                tenant_ids::in_document(id).map(GrantedTenants::One).map_err(|error| format!("tenant {id:?}: {error}"))
+            }
+        });
+        let pattern =
+            |text: &String| TenantPattern::new(text).map(GrantedTenants::Pattern).map_err(|it| it.to_string());
+
         let mut grants = Vec::new();
-        for name in &self.tenants {
-            let tenant = (name != ALL_TENANTS).then(|| tenant_ids::in_document(name)).transpose();
-            let tenant = tenant.map_err(|error| format!("tenant {name:?}: {error}"))?;
-            grants.extend(self.roles.iter().map(|role| Grant { role: *role, tenant: tenant.clone() }));
+        for tenants in named.chain(self.tenant_patterns.iter().map(pattern)) {
+            let tenants = tenants?;
+            grants.extend(self.roles.iter().map(|role| Grant { role: *role, tenants: tenants.clone() }));
         }
         Ok(grants)
     }

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use pharos_model::{Matcher, ReadScope, TenantId, TenantScope, TimestampMs};
 use serde::Deserialize;
 
+use super::granted_tenants::GrantedTenants;
+use super::tenant_label::TenantLabel;
+
 /// A set of routes. No role implies another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -92,11 +95,16 @@ pub enum Refusal {
     NoSigningKey,
 }
 
-/// One role in one tenant, or in all tenants if `tenant` is `None`.
+/// One role in some tenants.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Grant {
     pub role: Role,
-    pub tenant: Option<TenantId>,
+    pub tenants: GrantedTenants,
+}
+
+/// Returns whether one of the grants reads all series of these tenants.
+pub(super) fn reads_all_of(grants: &BTreeSet<Grant>, tenants: &GrantedTenants) -> bool {
+    grants.iter().any(|grant| grant.role == Role::Read && grant.tenants.cover(tenants))
 }
 
 /// A person or program, and what it may do.
@@ -107,7 +115,8 @@ pub struct Identity {
     pub(super) grants: BTreeSet<Grant>,
     /// The read grants that have matchers, by tenant. They are kept apart, so that no other check mistakes one for the
     /// role `read`.
-    pub(super) restricted: BTreeMap<Option<TenantId>, Vec<Matcher>>,
+    pub(super) restricted: BTreeMap<GrantedTenants, Vec<Matcher>>,
+    pub tenant_label: Option<TenantLabel>,
     /// Why parts of a JWT granted nothing.
     pub(super) notes: Vec<String>,
 }
@@ -115,22 +124,38 @@ pub struct Identity {
 impl Identity {
     /// Returns an identity that has only the role `operator`.
     pub(super) fn operator(name: &str) -> Self {
-        let grants = BTreeSet::from([Grant { role: Role::Operator, tenant: None }]);
-        Self { name: name.to_owned(), expires_ms: None, grants, restricted: BTreeMap::new(), notes: Vec::new() }
+        Self::new(name.to_owned(), BTreeSet::from([Grant { role: Role::Operator, tenants: GrantedTenants::All }]))
     }
 
-    /// Returns each role with the tenant in which it applies. `None` stands for all tenants.
-    pub fn grants(&self) -> impl Iterator<Item = (Role, Option<&TenantId>)> {
-        self.grants.iter().map(|grant| (grant.role, grant.tenant.as_ref()))
+    pub(super) fn new(name: String, grants: BTreeSet<Grant>) -> Self {
+        Self { name, expires_ms: None, grants, restricted: BTreeMap::new(), tenant_label: None, notes: Vec::new() }
+    }
+
+    /// Returns each role with the tenants in which it applies.
+    pub fn grants(&self) -> impl Iterator<Item = (Role, &GrantedTenants)> {
+        self.grants.iter().map(|grant| (grant.role, &grant.tenants))
     }
 
     /// Returns the tenants of the read grants that have matchers, which [`Self::grants`] omits.
-    pub fn restricted_tenants(&self) -> impl Iterator<Item = Option<&TenantId>> {
-        self.restricted.keys().map(Option::as_ref)
+    pub fn restricted_tenants(&self) -> impl Iterator<Item = &GrantedTenants> {
+        self.restricted.keys()
     }
 
     pub fn is_operator(&self) -> bool {
-        self.has(Role::Operator, None)
+        self.grants.contains(&Grant { role: Role::Operator, tenants: GrantedTenants::All })
+    }
+
+    /// Returns whether this identity has the role for all series of the tenant.
+    pub fn may(&self, role: Role, tenant: &TenantId) -> bool {
+        // The order of the set puts the named tenants of a role first, and they may be thousands.
+        let others = self.grants.range(..=Grant { role, tenants: GrantedTenants::All }).rev();
+        let mut wide = others.take_while(|grant| grant.role == role && grant.tenants.id().is_none());
+        wide.any(|grant| grant.tenants.include(tenant)) || self.names(role, tenant)
+    }
+
+    /// Returns whether a grant of the role has the ID of the tenant, and not only a pattern or `*`.
+    pub fn names(&self, role: Role, tenant: &TenantId) -> bool {
+        self.grants.contains(&Grant { role, tenants: GrantedTenants::One(tenant.clone()) })
     }
 
     pub(super) fn has_expired(&self, now_ms: TimestampMs) -> bool {
@@ -143,7 +168,10 @@ impl Identity {
         if self.may(Role::Write, &requested) {
             return requested;
         }
-        let own = self.grants.iter().filter_map(|grant| Some((grant.role != Role::Write, grant.tenant.as_ref()?)));
+        if let Some(label) = &self.tenant_label {
+            return label.fallback.clone();
+        }
+        let own = self.grants.iter().filter_map(|grant| Some((grant.role != Role::Write, grant.tenants.id()?)));
         own.min().map_or_else(TenantId::anonymous, |(_, tenant)| tenant.clone())
     }
 
@@ -224,31 +252,27 @@ impl Identity {
 
     /// Returns the enforced matchers, if this identity has the role for only some series of the tenant.
     fn matchers(&self, role: Role, tenant: &TenantId) -> Option<&[Matcher]> {
-        let matchers = self.restricted.get(&Some(tenant.clone())).or_else(|| self.restricted.get(&None))?;
+        let (_, matchers) = self.restricted.iter().find(|(tenants, _)| tenants.include(tenant))?;
         (role == Role::Read && !self.may(role, tenant)).then_some(matchers.as_slice())
     }
 
     /// Returns the tenant of a request without a header: `anonymous` if it is granted, and otherwise the only one that is.
     fn default_tenant(&self, role: Role) -> Result<TenantId, Refusal> {
+        if let Some(label) = self.tenant_label.as_ref().filter(|_| role == Role::Write) {
+            return Ok(label.fallback.clone());
+        }
+
         let anonymous = TenantId::anonymous();
         if self.may(role, &anonymous) || self.matchers(role, &anonymous).is_some() {
             return Ok(anonymous);
         }
-        let whole = self.grants.iter().filter(|grant| grant.role == role).map(|grant| &grant.tenant);
-        let mut granted = whole.chain(self.restricted.keys().filter(|_| role == Role::Read)).flatten();
+        let whole = self.grants.iter().filter(|grant| grant.role == role).map(|grant| &grant.tenants);
+        let mut granted = whole.chain(self.restricted.keys().filter(|_| role == Role::Read));
         match (granted.next(), granted.next()) {
-            (Some(only), None) => Ok(only.clone()),
-            (Some(_), Some(_)) => Err(Refusal::AmbiguousTenant(role)),
+            (Some(GrantedTenants::One(only)), None) => Ok(only.clone()),
+            (Some(_), _) => Err(Refusal::AmbiguousTenant(role)),
             (None, _) => Err(Refusal::NoRole(role)),
         }
-    }
-
-    fn may(&self, role: Role, tenant: &TenantId) -> bool {
-        self.has(role, None) || self.has(role, Some(tenant.clone()))
-    }
-
-    fn has(&self, role: Role, tenant: Option<TenantId>) -> bool {
-        self.grants.contains(&Grant { role, tenant })
     }
 }
 
@@ -261,8 +285,9 @@ mod tests {
     }
 
     fn identity(grants: &[(Role, &str)]) -> Identity {
-        let grants = grants.iter().map(|(role, name)| Grant { role: *role, tenant: tenant(name) }).collect();
-        Identity { name: "test".to_owned(), expires_ms: None, grants, restricted: BTreeMap::new(), notes: Vec::new() }
+        let tenants = |name: &str| tenant(name).map_or(GrantedTenants::All, GrantedTenants::One);
+        let grants = grants.iter().map(|(role, name)| Grant { role: *role, tenants: tenants(name) }).collect();
+        Identity::new("test".to_owned(), grants)
     }
 
     #[test]

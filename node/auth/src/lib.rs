@@ -4,9 +4,11 @@
 
 mod expiry;
 mod grant_entry;
+mod granted_tenants;
 mod identity;
 mod oidc;
 mod policy;
+mod tenant_label;
 mod token;
 
 use std::path::Path;
@@ -24,10 +26,12 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use expiry::ExpiryMetric;
+pub use granted_tenants::GrantedTenants;
 pub use identity::{Access, Identity, Refusal, Requirement, Role};
 use oidc::KeyFetcher;
 pub use oidc::is_jwt;
 pub use policy::{Mode, Policy};
+pub use tenant_label::TenantLabel;
 pub use token::{TokenHash, new_token};
 
 pub const AUTH_DOCUMENT: &str = "auth.yml";

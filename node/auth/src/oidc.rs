@@ -31,6 +31,7 @@ pub use self::jwt::is_jwt;
 use self::key_cache::KeyCache;
 use self::key_set::Algorithm;
 use super::grant_entry::present;
+use super::granted_tenants::GrantedTenants;
 use super::identity::{Identity, Refusal, Role};
 
 /// An entry of `oidc` in `auth.yml`. It has no place for a secret, because the document is backed up unencrypted.
@@ -80,6 +81,11 @@ impl Providers {
         let warning =
             |(issuer, provider): (&String, &Provider)| Some(format!("oidc {issuer:?}: {}", provider.rules.warning()?));
         self.by_issuer.iter().filter_map(warning).collect()
+    }
+
+    /// Returns the grants that a token can get in tenants that the document names.
+    pub(super) fn grants(&self) -> impl Iterator<Item = (Role, &GrantedTenants)> {
+        self.by_issuer.values().flat_map(|provider| provider.rules.claim_grants.fixed_grants())
     }
 
     /// Keeps the cached keys of the previous policy, so that a push during a provider's outage locks nobody out.

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use chrono::DateTime;
 use pharos_config::load::parse;
-use pharos_model::{Matcher, TenantId};
+use pharos_model::{Matcher, TenantPattern};
 use serde::Deserialize;
 
 use super::grant_entry::GrantEntry;
-use super::identity::{Grant, Identity, Role};
+use super::granted_tenants::GrantedTenants;
+use super::identity::{Grant, Identity, Role, reads_all_of};
 use super::oidc::{ProviderEntry, Providers};
+use super::tenant_label::TenantLabel;
 use super::token::TokenHash;
 
 /// What happens to a request that the policy does not allow.
@@ -52,6 +54,9 @@ struct IdentityEntry {
     user: Option<String>,
     certificate_san: Option<String>,
     expires: Option<String>,
+    tenant_label: Option<String>,
+    fallback_tenant: Option<String>,
+    max_tenants: Option<usize>,
     grants: Vec<GrantEntry>,
 }
 
@@ -93,17 +98,23 @@ impl Policy {
                 missing.insert(format!("the expiry of identity {:?}", old.name));
             }
 
-            let reads_all = |tenant: &Option<TenantId>| {
-                [tenant.clone(), None]
-                    .into_iter()
-                    .any(|tenant| new.grants.contains(&Grant { role: Role::Read, tenant }))
-            };
-            if old.restricted.keys().any(reads_all) {
+            if old.tenant_label.is_some() && new.tenant_label.is_none() {
+                missing.insert(format!("the tenant_label of identity {:?}", old.name));
+            }
+            if old.restricted.keys().any(|tenants| reads_all_of(&new.grants, tenants)) {
                 missing.insert(format!("the matchers of identity {:?}", old.name));
             }
         }
 
         missing.into_iter().collect()
+    }
+
+    /// Returns the patterns with which anybody can get the role `read`.
+    pub fn read_patterns(&self) -> impl Iterator<Item = &TenantPattern> {
+        let whole = self.identities().flat_map(Identity::grants).chain(self.oidc.grants());
+        let whole = whole.filter(|(role, _)| *role == Role::Read).map(|(_, tenants)| tenants);
+        let all = whole.chain(self.identities().flat_map(Identity::restricted_tenants));
+        all.filter_map(|tenants| if let GrantedTenants::Pattern(pattern) = tenants { Some(pattern) } else { None })
     }
 
     /// Returns what is valid but probably grants more than intended.
@@ -122,8 +133,13 @@ impl Policy {
         let restricted = restricted_grants(&entry.grants, &grants)?;
 
         let expires_ms = expires.map(|time| time.timestamp_millis());
+        let tenant_label =
+            TenantLabel::read(entry.tenant_label.as_deref(), entry.fallback_tenant.as_deref(), entry.max_tenants)?;
         let identity =
-            Arc::new(Identity { name: entry.name.clone(), expires_ms, grants, restricted, notes: Vec::new() });
+            Arc::new(Identity { expires_ms, restricted, tenant_label, ..Identity::new(entry.name.clone(), grants) });
+        if identity.tenant_label.as_ref().is_some_and(|label| !identity.may(Role::Write, &label.fallback)) {
+            return Err("it needs the role write in its fallback_tenant".to_owned());
+        }
 
         let other = match (&entry.token_sha256, &entry.user, &entry.certificate_san) {
             (Some(hex), None, None) => {
@@ -142,18 +158,18 @@ impl Policy {
 fn restricted_grants(
     entries: &[GrantEntry],
     whole: &BTreeSet<Grant>,
-) -> Result<BTreeMap<Option<TenantId>, Vec<Matcher>>, String> {
-    let mut restricted = BTreeMap::new();
+) -> Result<BTreeMap<GrantedTenants, Vec<Matcher>>, String> {
+    let mut restricted = BTreeMap::<GrantedTenants, _>::new();
     for entry in entries {
         let Some(matchers) = entry.parse_matchers()? else { continue };
         for grant in entry.expand()? {
-            if whole.contains(&grant) || whole.contains(&Grant { role: Role::Read, tenant: None }) {
+            if reads_all_of(whole, &grant.tenants) {
                 return Err("the matchers have no effect, because another grant reads the whole tenant".to_owned());
             }
-            let is_repeated = restricted.insert(grant.tenant, matchers.clone()).is_some();
-            if is_repeated || (restricted.len() > 1 && restricted.contains_key(&None)) {
+            if restricted.keys().any(|other| other.overlap(&grant.tenants)) {
                 return Err("a tenant can have only one grant with matchers".to_owned());
             }
+            restricted.insert(grant.tenants, matchers.clone());
         }
     }
     Ok(restricted)
@@ -161,7 +177,44 @@ fn restricted_grants(
 
 #[cfg(test)]
 mod tests {
+    use pharos_model::TenantId;
+
     use super::*;
+    use crate::{Access, Refusal, Requirement};
+
+    fn identity(keys: &str) -> Identity {
+        let policy = Policy::read(&format!("identities: [{{name: a, user: u, {keys}}}]")).unwrap().unwrap();
+        policy.identities().next().unwrap().clone()
+    }
+
+    fn tenant(name: &str) -> TenantId {
+        TenantId::new(name).unwrap()
+    }
+
+    #[test]
+    fn a_pattern_grants_only_its_roles_in_the_matching_tenants() {
+        let both = identity("grants: [{roles: [read], tenant_patterns: ['a*']}, {roles: [write], tenants: ['b*c']}]");
+        let may = |role| ["ab", "ba", "anonymous", "bxc", "b*c"].map(|name| both.may(role, &tenant(name)));
+        assert_eq!(may(Role::Read), [true, false, false, false, false]);
+        assert_eq!(may(Role::Write), [false, false, false, false, true]);
+        assert_eq!(may(Role::Admin), [false; 5]);
+        assert_eq!(both.authorize(Requirement::Tenant(Role::Read), None), Err(Refusal::AmbiguousTenant(Role::Read)));
+    }
+
+    #[test]
+    fn matchers_apply_in_each_tenant_of_their_pattern() {
+        let some = identity("grants: [{roles: [read], tenant_patterns: ['a*'], matchers: up}]");
+        let Ok(Access::Scope(scope)) = some.access(Requirement::Scoped, vec![tenant("ab")]) else { panic!() };
+        assert_eq!(scope.tenants()[0].matchers.len(), 1);
+        assert_eq!(some.access(Requirement::Tenants, vec![tenant("ab")]), Err(Refusal::Restricted(tenant("ab"))));
+        assert!(some.access(Requirement::Scoped, vec![tenant("b")]).is_err());
+    }
+
+    #[test]
+    fn a_push_without_a_header_is_for_the_fallback_tenant() {
+        let sender = identity("tenant_label: team, fallback_tenant: rest, grants: [{roles: [write], tenants: ['*']}]");
+        assert_eq!(sender.authorize(Requirement::Tenant(Role::Write), None), Ok(Some(tenant("rest"))));
+    }
 
     #[test]
     fn only_a_blank_document_turns_authorization_off() {
@@ -179,6 +232,11 @@ mod tests {
             ("{name: a}", "exactly one of"),
             ("{name: a, token_sha256: pharos_secret}", "64 hexadecimal digits"),
             ("{name: a, token: secret}", "token"),
+            ("{name: a, user: u, tenant_label: team}", "needs a fallback_tenant"),
+            ("{name: a, user: u, fallback_tenant: t}", "need a tenant_label"),
+            ("{name: a, user: u, tenant_label: team, fallback_tenant: t}", "role write in its fallback_tenant"),
+            ("{name: a, user: u, grants: [{roles: [read], tenant_patterns: [t]}]}", "exactly one `*`"),
+            ("{name: a, user: u, grants: [{roles: [operator], tenant_patterns: ['t*']}]}", "whole cluster"),
             ("{name: a, user: u, expires: tomorrow}", "expires must be"),
             ("{name: a, user: u, grants: [{roles: [read]}]}", "needs roles and tenants"),
             ("{name: a, user: u, grants: [{roles: [root], tenants: [t]}]}", "root"),
@@ -205,6 +263,8 @@ mod tests {
             (grant("t", some) + &grant("*", ""), "no effect"),
             (grant("t", some) + &grant("t", some), "only one grant"),
             (grant("t", some) + &grant("*", some), "only one grant"),
+            (grant("t", ", tenant_patterns: ['a*', '*b'], matchers: up"), "only one grant"),
+            (grant("ab", some) + &grant("t", ", tenant_patterns: ['a*']"), "no effect"),
         ] {
             let error = read(&grants).unwrap_err();
             assert!(error.contains(expected), "{grants}: {error}");

@@ -104,6 +104,9 @@ fn items(list: &Value) -> &[Value] {
 fn limits(document: &Value) -> BTreeSet<String> {
     let tenants = ["tenants", "overrides"].into_iter().filter_map(|key| document[key].as_object()).flatten();
     let sections = tenants.map(|(tenant, keys)| (format!("of tenant {tenant}"), keys));
+    let patterns = document["tenant_patterns"].as_object().into_iter().flatten();
+    let sections = sections.chain(patterns.map(|(pattern, keys)| (format!("of tenant pattern {pattern}"), keys)));
+
     let mut all = BTreeSet::new();
     for (section, keys) in sections.chain([("from the defaults".to_owned(), &document["default"])]) {
         let set = keys.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
@@ -120,6 +123,8 @@ fn view_sources(document: &Value) -> BTreeSet<String> {
         all.insert(format!("view {name}"));
         let sources = view["sources"].as_object().into_iter().flatten();
         all.extend(sources.map(|(source, _)| format!("source {source} of view {name}")));
+        let patterns = items(&view["tenant_patterns"]).iter().filter_map(Value::as_str);
+        all.extend(patterns.map(|pattern| format!("tenant pattern {pattern} of view {name}")));
     }
     all
 }

@@ -54,10 +54,10 @@ impl ClusterIndex<'_> {
         let placement = self.local.is_clustered.then(|| Arc::new(WorkerPlacement(self.local.locator.clone())) as _);
         let mut plan =
             ReadPlan::new(ReadKind::Lookup, placement).with_layouts(Arc::new(Local::new(self.local.clone())));
-        let mut assignment = self.assign(&plan, request)?;
+        let mut assignment = self.assign(&plan, what, request)?;
         loop {
             match self.find_once(what, request, &assignment).await {
-                Err(error) => assignment = plan.retry(error, |plan| self.assign(plan, request)).await?,
+                Err(error) => assignment = plan.retry(error, |plan| self.assign(plan, what, request)).await?,
                 found => return found,
             }
             request.memory.clear();
@@ -65,14 +65,14 @@ impl ClusterIndex<'_> {
     }
 
     /// Chooses the partitions to request from each node, without those that cannot match.
-    fn assign(&self, plan: &ReadPlan, request: &IndexRequest) -> Result<Assignment, NoReplica> {
+    fn assign(&self, plan: &ReadPlan, what: &IndexQuery, request: &IndexRequest) -> Result<Assignment, NoReplica> {
         let newest = LayoutVersion { epoch: u64::MAX, era: usize::MAX };
         // The survey of an outage has refreshed the layouts if that was possible.
         let version =
             if plan.is_refreshed() || request.outage.is_some() { newest } else { self.local.layout_version() };
         let mut partitions: Vec<PartitionId> = match self.local.layouts(&request.tenant) {
-            Some(layouts) => request.partitions(&layouts).into_iter().collect(),
-            None => self.local.partitions().collect(),
+            Some(layouts) if *what != IndexQuery::Tenants => request.partitions(&layouts).into_iter().collect(),
+            _ => self.local.partitions().collect(),
         };
 
         let mut on_best_replicas = BTreeMap::<_, Vec<_>>::new();

@@ -56,6 +56,8 @@ pub(crate) enum IndexQuery {
     LabelCounts(Option<Vec<String>>),
     /// The bytes of each metric in data files, whatever the matchers.
     StoredBytes,
+    /// The sorted tenants that have a head, whatever the request. It needs `Feature::TenantPatterns`.
+    Tenants,
 }
 
 /// The parameters of an index query.
@@ -156,7 +158,7 @@ pub(crate) fn run_index_query<'a>(
     Box::pin(async move {
         let readers = match what {
             // These read no data files, so they also work while no manifest can be loaded.
-            IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => {
+            IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) | IndexQuery::Tenants => {
                 local.readers_despite(unconfirmed, partitions).await?
             }
             _ if unconfirmed.is_empty() => local.readers_for(&request.tenant, partitions).await?,
@@ -179,6 +181,10 @@ pub(crate) fn run_index_query<'a>(
                 texts(of_groups(&readers, request, read).await?.into_iter().flatten().collect())
             }
             IndexQuery::LabelCounts(names) => return label_counts(&readers, request, names.as_ref()).await,
+            IndexQuery::Tenants => {
+                let tenants: BTreeSet<_> = readers.iter().flat_map(|reader| reader.partition().tenants()).collect();
+                vec![IndexResult::Texts(tenants.iter().map(TenantId::as_str).collect())]
+            }
             IndexQuery::StoredBytes => {
                 let mut by_metric = BTreeMap::new();
                 for reader in &readers {
@@ -242,7 +248,7 @@ pub(crate) async fn run_on_files(
                 continue;
             }
             IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => break,
-            IndexQuery::Newest | IndexQuery::StoredBytes => {
+            IndexQuery::Newest | IndexQuery::StoredBytes | IndexQuery::Tenants => {
                 return Err(NoReplica { partition: files.catalog.partition().0.into() }.into());
             }
         };

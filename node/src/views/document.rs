@@ -10,8 +10,8 @@ use pharos_config::block::{ConfigSection, Validate};
 use pharos_config::load::parse;
 use pharos_config::scalar::join_dir;
 use pharos_config::{HttpClientConfig, PromDuration, RedactedUrl};
-use pharos_model::TenantId;
 use pharos_model::labels::is_legacy_label_name;
+use pharos_model::{TenantId, TenantPattern};
 use pharos_remote_write::CloudIdentity;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -27,11 +27,19 @@ struct File {
     awaited: Vec<String>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ViewConfig {
     pub label: String,
+    #[serde(default)]
     pub sources: BTreeMap<String, SourceConfig>,
+    #[serde(default, deserialize_with = "patterns")]
+    pub tenant_patterns: Vec<TenantPattern>,
+}
+
+fn patterns<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<TenantPattern>, D::Error> {
+    let texts = Vec::<String>::deserialize(deserializer)?;
+    texts.iter().map(|text| TenantPattern::new(text).map_err(D::Error::custom)).collect()
 }
 
 #[derive(Debug)]
@@ -63,7 +71,7 @@ pub(super) fn read(text: &str, dir: &Path) -> Result<BTreeMap<TenantId, ViewConf
     let names: Vec<String> = views.keys().chain(&awaited).cloned().collect();
     let mut valid = BTreeMap::new();
     for name in &awaited {
-        valid.insert(view_name(name)?, ViewConfig { label: String::new(), sources: BTreeMap::new() });
+        valid.insert(view_name(name)?, ViewConfig::default());
     }
     for (name, mut view) in views {
         let tenant = view_name(&name)?;
@@ -88,11 +96,17 @@ impl ViewConfig {
         if !is_legacy_label_name(&self.label) || self.label.starts_with("__") || self.label == "le" {
             return Err(format!("`{}` cannot be its label: use a plain name, such as `region`", self.label));
         }
-        if !(1..=SOURCES_MAX).contains(&self.sources.len()) || self.sources.contains_key("") {
-            return Err(format!("it needs 1 to {SOURCES_MAX} sources, each with a name"));
+        let entries = self.sources.len() + self.tenant_patterns.len();
+        if !(1..=SOURCES_MAX).contains(&entries) || self.sources.contains_key("") {
+            return Err(format!("it needs 1 to {SOURCES_MAX} sources, each with a name, or tenant_patterns"));
         }
         for (name, source) in &self.sources {
             source.validate(views).map_err(|problem| format!("source {name}: {problem}"))?;
+
+            let is_other = source.local_tenant().is_none_or(|tenant| tenant.as_str() != name);
+            if is_other && self.tenant_patterns.iter().any(|pattern| pattern.matches(name)) {
+                return Err(format!("source {name}: tenant_patterns would give a tenant the same name"));
+            }
         }
         Ok(())
     }
@@ -230,6 +244,8 @@ mod tests {
             "anonymous: {label: region, sources: {eu: {tenant: a}}}",
             "global: {label: __name__, sources: {eu: {tenant: a}}}",
             "global: {label: region, sources: {}}",
+            "global: {label: region, tenant_patterns: [team]}",
+            "global: {label: region, tenant_patterns: ['e*'], sources: {eu: {tenant: a}}}",
         ] {
             assert!(read(&format!("views: {{{view}}}"), Path::new("")).is_err(), "{view}");
         }

@@ -1,5 +1,5 @@
-//! Lookups of labels and series in a view, which return the union of its sources. Like a query, a lookup holds no
-//! concurrency slot while it waits for a remote source.
+//! Lookups of labels, series and exemplars in a view, which return the union of its sources. Like a query, a lookup
+//! holds no concurrency slot while it waits for a remote source.
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use pharos_http_client::SentSecrets;
 use pharos_memory::{Account, MemoryKind};
 use pharos_model::labels::is_legacy_label_name;
 use pharos_model::selector::selector_text;
-use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Exemplar, LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
 use pharos_query::engine::Reader;
-use pharos_query::view::{Backend, SourceError, SourceScope, View, Views};
+use pharos_query::view::{Backend, SourceError, SourceScope, View, ViewSource, Views};
 use pharos_query::warning::about_lookback;
 use pharos_query::{QueryError, Warning, WarningKind};
 use pharos_replica::off_thread;
@@ -32,6 +32,8 @@ pub enum LookupKind<'a> {
     Names,
     Values(&'a str),
     Series,
+    /// Only the tenants of this cluster serve them.
+    Exemplars,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -49,11 +51,12 @@ pub struct ViewLookup<'a> {
     pub read_path: &'a str,
 }
 
-/// The result of a lookup: label names or values, or series.
+/// The result of a lookup: label names or values, series, or exemplars.
 #[derive(Debug, Default)]
 pub struct Found {
     pub strings: Vec<String>,
     pub series: Vec<LabelSet>,
+    pub exemplars: Vec<(LabelSet, Vec<Exemplar>)>,
     pub warnings: Vec<Warning>,
 }
 
@@ -82,13 +85,15 @@ impl<'a> ViewLookup<'a> {
             open.view.check_defined()?;
             let read_path = open.view.path_after(self.read_path)?;
             let memory = Arc::new(app.memory.account(MemoryKind::Metadata));
+            let (view, unlisted) = app.views.expand(Arc::clone(&open.view), self.allows_partial).await?;
+
             let mut asked = Vec::new();
-            for at in 0..open.view.sources.len() {
-                asked.push(self.ask(app, open, at, &read_path, &memory));
+            for source in &view.sources {
+                asked.push(self.ask(app, open, source, &read_path, &memory));
             }
-            let view = Arc::clone(&open.view);
             let lists = try_join_all(asked).await?;
-            let found = off_thread(move || union(&view, lists)).await?;
+            let mut found = off_thread(move || union(&view, lists)).await?;
+            found.warnings.extend(unlisted);
             Ok(Some((found, memory)))
         })
     }
@@ -97,12 +102,11 @@ impl<'a> ViewLookup<'a> {
         self,
         app: &App,
         open: &OpenView,
-        at: usize,
+        source: &ViewSource,
         read_path: &str,
         memory: &Account,
     ) -> Result<Found, QueryError> {
         let view = &*open.view;
-        let source = &open.view.sources[at];
         let enforced = &self.scope.tenants()[0].matchers;
         let matcher_sets = self.sets_of(SourceScope { label: &view.label, source: &source.name, enforced });
         let (Some(matcher_sets), Some(range)) = (matcher_sets, self.scope.range(&view.name, self.range)) else {
@@ -166,7 +170,12 @@ impl Asked<'_> {
             IndexRequest { tenant, matcher_sets, range, limit, memory, outage: outage.cloned() }
         };
 
+        let mut exemplars = Vec::new();
         let (strings, series) = match self.kind {
+            LookupKind::Exemplars => {
+                exemplars = app.lookups.run(tenant, |memory| index.exemplars(request(memory))).await?.0;
+                (StringList::default(), Vec::new())
+            }
             LookupKind::Names => {
                 (app.lookups.run(tenant, |memory| index.label_names(request(memory))).await?.0, Vec::new())
             }
@@ -181,11 +190,15 @@ impl Asked<'_> {
         let label_bytes: usize = series.iter().map(|labels| labels.as_bytes().len()).sum();
         let structure = strings.len() * LISTED_STRING_BYTES + series.len() * OBJECT_BYTES;
         self.memory.try_grow(2 * (strings.memory_bytes() + label_bytes) + structure)?;
+        let exemplar_labels =
+            exemplars.iter().flat_map(|(series, list)| list.iter().map(|it| &it.labels).chain([series]));
+        self.memory.try_grow(exemplar_labels.map(|labels| labels.as_bytes().len() + OBJECT_BYTES).sum())?;
 
         let all: &[Matcher] = &[];
         let mut warnings = about_lookback(&scope, [(all, range.start_ms)]);
-        warnings.extend(app.observe_read(&scope, Reader::Lookup, &self.matcher_sets));
-        Ok(Found { strings: strings.iter().map(str::to_owned).collect(), series, warnings })
+        let reader = if matches!(self.kind, LookupKind::Exemplars) { Reader::Exemplars } else { Reader::Lookup };
+        warnings.extend(app.observe_read(&scope, reader, &self.matcher_sets));
+        Ok(Found { strings: strings.iter().map(str::to_owned).collect(), series, exemplars, warnings })
     }
 
     async fn of_remote(&self, source: &HttpSource, app: &App) -> Result<Found, SourceError> {
@@ -193,6 +206,9 @@ impl Asked<'_> {
             LookupKind::Names => (Method::POST, vec!["labels".to_owned()]),
             LookupKind::Values(name) => (Method::GET, vec!["label".to_owned(), escaped(name), "values".to_owned()]),
             LookupKind::Series => (Method::POST, vec!["series".to_owned()]),
+            LookupKind::Exemplars => {
+                return Err(SourceError::Refused("a view serves only the exemplars of its own cluster".to_owned()));
+            }
         };
         let memory = self.memory;
         let charge = move |bytes: usize| memory.try_grow(bytes).map_err(QueryError::from);
@@ -224,12 +240,12 @@ impl Asked<'_> {
 
 fn strings_in(body: &[u8], secrets: &SentSecrets) -> Result<Found, SourceError> {
     let (strings, warnings) = response::list::<String>(body, secrets)?;
-    Ok(Found { strings, series: Vec::new(), warnings })
+    Ok(Found { strings, warnings, ..Found::default() })
 }
 
 fn series_in(body: &[u8], secrets: &SentSecrets) -> Result<Found, SourceError> {
     let (series, warnings) = response::list::<response::Labels>(body, secrets)?;
-    Ok(Found { strings: Vec::new(), series: series.into_iter().map(|labels| labels.0).collect(), warnings })
+    Ok(Found { series: series.into_iter().map(|labels| labels.0).collect(), warnings, ..Found::default() })
 }
 
 /// Returns a label name as a path segment, in Prometheus' "values" escaping.
@@ -246,8 +262,12 @@ fn union(view: &View, lists: Vec<Found>) -> Result<Found, QueryError> {
     let mut all = Found::default();
     for (source, found) in view.sources.iter().zip(lists) {
         let scope = SourceScope { label: &view.label, source: &source.name, enforced: &[] };
+        let shown = |labels: &LabelSet| scope.labels(labels).map_err(|error| view.failure(&source.name, error));
         for labels in &found.series {
-            all.series.push(scope.labels(labels).map_err(|error| view.failure(&source.name, error))?);
+            all.series.push(shown(labels)?);
+        }
+        for (labels, exemplars) in found.exemplars {
+            all.exemplars.push((shown(&labels)?, exemplars));
         }
         all.strings.extend(found.strings);
         all.warnings.extend(found.warnings);
@@ -256,5 +276,6 @@ fn union(view: &View, lists: Vec<Found>) -> Result<Found, QueryError> {
     all.strings.dedup();
     all.series.sort_unstable();
     all.series.dedup();
+    all.exemplars.sort_by(|(one, _), (other, _)| one.cmp(other));
     Ok(all)
 }

@@ -44,7 +44,7 @@ use crate::reserve::with_reserve;
 use crate::sample_rates::WriteRates;
 use crate::series_limit::Ledger;
 use handles::handle;
-pub use limits::{SeriesLimits, WriteLimits};
+pub use limits::{PatternLimits, SeriesLimits, WriteLimits};
 pub use release::ReleaseRule;
 use route::Route;
 use routing::TenantRouting;

@@ -23,8 +23,8 @@ use crate::fetch_limits::Fetched;
 use crate::source::RemoteMemory;
 use crate::value::{QueryOutcome, QueryStats, Value};
 use crate::view::{
-    Backend, Part, Request, SourceError, SourceRequest, SourceResponse, SourceScope, Sums, View, ViewPlan, combine,
-    series_bytes,
+    Backend, ExpandedView, Part, Request, SourceError, SourceRequest, SourceResponse, SourceScope, Sums, View,
+    ViewPlan, combine, series_bytes,
 };
 use crate::warning::Warning;
 
@@ -66,14 +66,21 @@ impl QueryRun<'_> {
     /// The future is boxed because the query of a local source contains it.
     pub(super) fn evaluate_view(&self, view: Arc<View>) -> BoxFuture<'_, Result<QueryOutcome, QueryError>> {
         Box::pin(async move {
-            let outcome = tokio::time::timeout_at(self.registered.ends, Box::pin(self.view_outcome(&view))).await;
+            let outcome = tokio::time::timeout_at(self.registered.ends, Box::pin(self.view_outcome(view))).await;
             outcome.map_err(over_time(PHASE_EVALUATION))?
         })
     }
 
-    async fn view_outcome(&self, view: &Arc<View>) -> Result<QueryOutcome, QueryError> {
-        let (times, gathered) = self.gather(view).await?;
-        self.at_times(times).outcome_of(view, gathered).await
+    async fn view_outcome(&self, view: Arc<View>) -> Result<QueryOutcome, QueryError> {
+        let (view, warning) = self.expand_view(view).await?;
+        let (times, mut gathered) = self.gather(&view).await?;
+        gathered.warnings.extend(warning);
+        self.at_times(times).outcome_of(&view, gathered).await
+    }
+
+    pub(super) async fn expand_view(&self, view: Arc<View>) -> Result<ExpandedView, QueryError> {
+        let Some(views) = &self.engine.views else { return Ok((view, None)) };
+        views.expand(view, self.options.partial_response).await
     }
 
     pub(super) fn at_times(&self, times: Times) -> Self {

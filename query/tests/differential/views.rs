@@ -87,7 +87,13 @@ fn view_of(data: &Data, dialect: Dialect) -> Engine {
         ViewSource { name: name.into(), backend: Backend::Remote(source) }
     };
     let sources = vec![local, remote("b"), remote("c")];
-    let view = View { name: TenantId::anonymous(), cluster: "test".into(), label: LABEL.into(), sources };
+    let view = View {
+        name: TenantId::anonymous(),
+        cluster: "test".into(),
+        label: LABEL.into(),
+        sources,
+        patterns: Vec::new(),
+    };
     engine(&data_of("a")).with_views(Arc::new(OneView(Arc::new(view))))
 }
 

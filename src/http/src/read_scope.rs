@@ -27,7 +27,7 @@ impl FromRequestParts<HttpState> for Scope {
         let ScopeOrView(scope) = ScopeOrView::from_request_parts(parts, state).await?;
         if let Some(part) = scope.tenants().iter().find(|part| state.app.views.contains(part.tenant.as_str())) {
             return Err(ApiError::bad_data(format!(
-                "tenant {} is a view, which serves only PromQL queries and lookups of labels and series",
+                "tenant {} is a view, which serves only PromQL queries and lookups of labels, series, metadata and exemplars",
                 part.tenant
             )));
         }

@@ -12,7 +12,8 @@ use serde_json::Value;
 use super::claim_values::{note_on_unused, values_or_keys};
 use super::matcher_union::union;
 use crate::grant_entry::GrantEntry;
-use crate::identity::{Grant, Identity, Role};
+use crate::granted_tenants::GrantedTenants;
+use crate::identity::{Grant, Identity, Role, reads_all_of};
 
 /// Captures a tenant ID in the value of a claim, and stands for that tenant in a grant.
 const PLACEHOLDER: &str = "{tenant}";
@@ -61,7 +62,7 @@ struct RuleGrant {
 pub(super) struct Granted<'a> {
     pub whole: BTreeSet<Grant>,
     /// The selectors of read grants, by tenant.
-    restricted: BTreeMap<Option<TenantId>, Vec<&'a [Matcher]>>,
+    restricted: BTreeMap<GrantedTenants, Vec<&'a [Matcher]>>,
     pub notes: Vec<String>,
 }
 
@@ -75,6 +76,12 @@ impl ClaimGrants {
 
     pub(super) fn is_empty(&self) -> bool {
         self.rules.is_empty()
+    }
+
+    /// Returns the grants whose tenants do not depend on the token.
+    pub(super) fn fixed_grants(&self) -> impl Iterator<Item = (Role, &GrantedTenants)> {
+        let fixed = self.rules.iter().flat_map(|rule| &rule.grants).filter(|it| !it.is_captured);
+        fixed.map(|it| (it.grant.role, &it.grant.tenants))
     }
 
     pub(super) fn grant(&self, claims: &Value) -> Granted<'_> {
@@ -129,6 +136,11 @@ impl Rule {
         let mut grants = Vec::new();
         for mut entry in entries {
             let matchers = entry.parse_matchers()?;
+            // The selectors of a token are combined by tenant, which overlapping patterns would make ambiguous.
+            if matchers.is_some() && !entry.tenant_patterns.is_empty() {
+                return Err("a grant with matchers cannot have tenant_patterns here: name its tenants".to_owned());
+            }
+
             let has_placeholder = entry.tenants.iter().any(|name| name == PLACEHOLDER);
             let mut add = |entry: &GrantEntry, is_captured| {
                 let with_matchers = |grant| RuleGrant { grant, is_captured, matchers: matchers.clone() };
@@ -137,13 +149,11 @@ impl Rule {
 
             if has_placeholder {
                 // The roles are validated as those of any other tenant.
-                add(
-                    &GrantEntry { roles: entry.roles.clone(), tenants: vec![ANONYMOUS.to_owned()], matchers: None },
-                    true,
-                )?;
+                let tenants = vec![ANONYMOUS.to_owned()];
+                add(&GrantEntry { roles: entry.roles.clone(), tenants, ..GrantEntry::default() }, true)?;
                 entry.tenants.retain(|name| name != PLACEHOLDER);
             }
-            if !has_placeholder || !entry.tenants.is_empty() {
+            if !has_placeholder || entry.has_tenants() {
                 add(&entry, false)?;
             }
         }
@@ -164,12 +174,12 @@ impl Capture {
 
 impl<'a> Granted<'a> {
     fn add(&mut self, RuleGrant { grant, is_captured, matchers }: &'a RuleGrant, captured: &[TenantId]) {
-        let tenants =
-            if *is_captured { captured.iter().cloned().map(Some).collect() } else { vec![grant.tenant.clone()] };
-        for tenant in tenants {
+        let captured = captured.iter().cloned().map(GrantedTenants::One);
+        let all = if *is_captured { captured.collect() } else { vec![grant.tenants.clone()] };
+        for tenants in all {
             match matchers {
-                Some(matchers) => self.restricted.entry(tenant).or_default().push(matchers),
-                None => self.whole.extend([Grant { role: grant.role, tenant }]),
+                Some(matchers) => self.restricted.entry(tenants).or_default().push(matchers),
+                None => self.whole.extend([Grant { role: grant.role, tenants }]),
             }
         }
     }
@@ -178,17 +188,14 @@ impl<'a> Granted<'a> {
     /// silently hide series that the user may read.
     pub(super) fn into_identity(self, name: String) -> Identity {
         let Self { whole, restricted: selectors, mut notes } = self;
-        let reads_all_of =
-            |tenant: &Option<TenantId>| whole.contains(&Grant { role: Role::Read, tenant: tenant.clone() });
-        let of_all_tenants = selectors.get(&None).map(Vec::as_slice).unwrap_or_default();
+        let of_all_tenants = selectors.get(&GrantedTenants::All).map(Vec::as_slice).unwrap_or_default();
 
         let mut restricted = BTreeMap::new();
         let mut has_conflict = false;
-        for (tenant, own) in selectors.iter().filter(|(tenant, _)| !reads_all_of(tenant) && !reads_all_of(&None)) {
+        for (tenant, own) in selectors.iter().filter(|(tenant, _)| !reads_all_of(&whole, tenant)) {
             if let Some(matchers) = union(&[own.as_slice(), of_all_tenants].concat()) {
                 restricted.insert(tenant.clone(), matchers);
             } else {
-                let tenant = tenant.as_ref().map_or("*", TenantId::as_str);
                 notes.push(format!("the claims give several matchers in the tenant {tenant} that cannot be combined"));
                 has_conflict = true;
             }
@@ -196,8 +203,8 @@ impl<'a> Granted<'a> {
 
         if has_conflict {
             // The selector of all tenants would otherwise apply alone in the tenant with the conflict.
-            restricted.remove(&None);
+            restricted.remove(&GrantedTenants::All);
         }
-        Identity { name, expires_ms: None, grants: whole, restricted, notes }
+        Identity { restricted, notes, ..Identity::new(name, whole) }
     }
 }

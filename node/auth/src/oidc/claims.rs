@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::claim_grants::{ClaimGrants, Granted};
 use super::claim_values::{claim, note_on_unused, values};
+use crate::granted_tenants::GrantedTenants;
 use crate::identity::{Grant, Identity, Refusal, Role};
 
 /// How far the clocks of a provider and of the cluster may differ.
@@ -77,14 +78,15 @@ impl ClaimRules {
     fn map_roles(&self, claims: &Value, granted: &mut Granted<'_>) {
         let mapped = values(claims, &self.roles_claim).into_iter().filter_map(|value| self.role_mapping.get(value));
         let mut roles: BTreeSet<Role> = mapped.flatten().copied().collect();
-        granted.whole.extend(roles.take(&Role::Operator).map(|role| Grant { role, tenant: None }));
+        granted.whole.extend(roles.take(&Role::Operator).map(|role| Grant { role, tenants: GrantedTenants::All }));
         let is_mapped = |value: &str| self.role_mapping.contains_key(value);
         granted.notes.extend(note(claims, &self.roles_claim, "role", is_mapped));
         if self.tenants_claim.is_empty() {
             return;
         }
         for tenant in values(claims, &self.tenants_claim).into_iter().filter_map(|name| TenantId::new(name).ok()) {
-            granted.whole.extend(roles.iter().map(|role| Grant { role: *role, tenant: Some(tenant.clone()) }));
+            let tenants = GrantedTenants::One(tenant);
+            granted.whole.extend(roles.iter().map(|role| Grant { role: *role, tenants: tenants.clone() }));
         }
         granted.notes.extend(note(claims, &self.tenants_claim, "tenant", |value| TenantId::new(value).is_ok()));
     }

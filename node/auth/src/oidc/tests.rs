@@ -124,7 +124,7 @@ async fn only_mapped_roles_and_valid_tenants_are_granted() {
         (json!({"scope": "view"}), ""),
     ] {
         let grants = world.present(1, json!({}), claims).await.unwrap().grants;
-        let grants: Vec<_> = grants.iter().map(|grant| format!("{} {:?}", grant.role, grant.tenant)).collect();
+        let grants: Vec<_> = grants.iter().map(|grant| format!("{} {:?}", grant.role, grant.tenants.id())).collect();
         assert_eq!(grants.join(", "), expected);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use pharos_model::TenantId;
+use pharos_model::{TenantId, TenantPattern};
 
 use crate::series_limit::GlobalLimits;
 
@@ -14,6 +14,15 @@ pub struct SeriesLimits {
     pub tenants: HashMap<TenantId, Option<u32>>,
     pub default_write_limits: WriteLimits,
     pub write_limits: HashMap<TenantId, WriteLimits>,
+    /// A tenant that is not named has the limits of the first pattern that matches.
+    pub patterns: Vec<PatternLimits>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PatternLimits {
+    pub pattern: TenantPattern,
+    pub series: Option<u32>,
+    pub write_limits: WriteLimits,
 }
 
 /// The limits of a tenant other than the per-partition limit.
@@ -28,12 +37,18 @@ pub struct WriteLimits {
 
 impl SeriesLimits {
     pub(super) fn write_limits(&self, tenant: &TenantId) -> WriteLimits {
-        self.write_limits.get(tenant).copied().unwrap_or(self.default_write_limits)
+        let unnamed = || self.by_pattern(tenant).map_or(self.default_write_limits, |it| it.write_limits);
+        self.write_limits.get(tenant).copied().unwrap_or_else(unnamed)
     }
 
     /// Returns a tenant's limit in the form used by append records, where `u32::MAX` means no limit.
     pub(super) fn of(&self, tenant: &TenantId) -> u32 {
-        self.tenants.get(tenant).copied().unwrap_or(self.default).unwrap_or(u32::MAX)
+        let unnamed = || self.by_pattern(tenant).map_or(self.default, |it| it.series);
+        self.tenants.get(tenant).copied().unwrap_or_else(unnamed).unwrap_or(u32::MAX)
+    }
+
+    fn by_pattern(&self, tenant: &TenantId) -> Option<&PatternLimits> {
+        self.patterns.iter().find(|it| it.pattern.matches(tenant.as_str()))
     }
 }
 

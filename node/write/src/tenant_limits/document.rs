@@ -1,5 +1,6 @@
 //! Parses the document `limits.yml`, and finds the limits of a tenant in it.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +11,13 @@ use pharos_config::load::parse;
 use pharos_config::server::TranslationStrategy;
 use pharos_http_client::firewall::{Firewall, Networks};
 use pharos_ingest::ha;
-use pharos_model::TenantId;
 use pharos_model::labels::METRIC_NAME;
+use pharos_model::{TenantId, TenantPattern};
 use serde::Deserialize;
 
 use super::blocked::BlockedQuery;
 use super::rates::{Rate, Rates};
-use crate::router::{SeriesLimits, WriteLimits};
+use crate::router::{PatternLimits, SeriesLimits, WriteLimits};
 use crate::series_limit::GlobalLimits;
 
 /// Mimir's default for `ingestion_burst_size`. It lets the samples of one scrape interval arrive together.
@@ -25,6 +26,8 @@ const RULE_INTERVAL_MS_MIN_DEFAULT: i64 = 10_000;
 /// No setting allows a shorter interval.
 const RULE_INTERVAL_MS_MIN: i64 = 1000;
 const ALERTS_BYTES_MAX_DEFAULT: usize = 16 << 20;
+/// Each write searches the patterns for its tenant.
+const PATTERNS_MAX: usize = 100;
 const SOURCES_MAX_DEFAULT: u64 = 1000;
 const SOURCES_MAX: u64 = 10_000;
 const SOURCE_LATE_AFTER_MS_DEFAULT: i64 = 120_000;
@@ -36,6 +39,7 @@ struct Document {
     tenants: BTreeMap<String, Keys>,
     /// Mimir's name for `tenants`.
     overrides: Option<BTreeMap<String, Keys>>,
+    tenant_patterns: BTreeMap<String, Keys>,
 }
 
 /// Declares [`Keys`], so that no key can be left out of the fallback to the default.
@@ -123,6 +127,8 @@ keys! {
 pub struct Limits {
     default: Keys,
     tenants: HashMap<TenantId, Keys>,
+    /// The longest pattern comes first.
+    patterns: Vec<(TenantPattern, Keys)>,
 }
 
 impl Keys {
@@ -228,48 +234,87 @@ impl Limits {
 
     /// Parses the document, with `series_limit` from the flags. An empty document sets no limits of its own.
     pub fn read(text: &str, series_limit: Option<u32>) -> Result<Self, String> {
-        let Document { default, tenants, overrides } =
+        let Document { default, tenants, overrides, tenant_patterns } =
             parse(text).map_err(|error| error.to_string())?.unwrap_or_default();
         if overrides.is_some() && !tenants.is_empty() {
             return Err("tenants and overrides mean the same: use only one of them".to_owned());
         }
         default.check().map_err(|reason| format!("default: {reason}"))?;
         let default = default.or(Self::of_flags(series_limit).default);
+        let patterns = read_patterns(tenant_patterns, &default)?;
+        let unnamed = Self { default, patterns, ..Self::default() };
+
         let tenant = |(name, keys): (String, Keys)| {
             let tenant = tenant_ids::in_document(&name).map_err(|error| format!("tenant {name:?}: {error}"))?;
-            let keys = keys.or(default.clone());
+            let keys = keys.or(unnamed.of(&tenant));
             keys.check().map_err(|reason| format!("tenant {name:?}: {reason}"))?;
             Ok((tenant, keys))
         };
         let tenants = overrides.unwrap_or(tenants).into_iter().map(tenant).collect::<Result<_, String>>()?;
-        Ok(Self { default, tenants })
+        Ok(Self { tenants, ..unnamed })
     }
 
     pub(super) fn of(&self, tenant: &TenantId) -> Keys {
-        self.tenants.get(tenant).unwrap_or(&self.default).clone()
+        self.keys(tenant).clone()
+    }
+
+    fn keys(&self, tenant: &TenantId) -> &Keys {
+        let by_pattern = || self.patterns.iter().find(|(pattern, _)| pattern.matches(tenant.as_str()));
+        self.tenants.get(tenant).or_else(|| by_pattern().map(|(_, keys)| keys)).unwrap_or(&self.default)
     }
 
     /// Returns the shortest interval at which sources are reported, or `None` if no tenant has a `source_label`.
     pub(super) fn source_report_interval(&self) -> Option<Duration> {
-        let settings = self.tenants.values().chain([&self.default]).filter_map(Keys::source_settings);
+        let of_patterns = self.patterns.iter().map(|(_, keys)| keys);
+        let settings =
+            self.tenants.values().chain(of_patterns).chain([&self.default]).filter_map(Keys::source_settings);
         settings.map(|settings| settings.times.report_interval()).min()
     }
 
     pub(super) fn source_settings(&self, tenant: &TenantId) -> Option<ha::SourceSettings> {
-        self.tenants.get(tenant).unwrap_or(&self.default).source_settings()
+        self.keys(tenant).source_settings()
     }
 
     pub(super) fn series(&self) -> SeriesLimits {
         let limit = |keys: &Keys| keys.series_limit.filter(|limit| *limit > 0);
         let tenants = self.tenants.iter().map(|(tenant, keys)| (tenant.clone(), limit(keys))).collect();
         let write_limits = self.tenants.iter().map(|(tenant, keys)| (tenant.clone(), keys.write_limits())).collect();
+        let of_pattern = |(pattern, keys): &(TenantPattern, Keys)| PatternLimits {
+            pattern: pattern.clone(),
+            series: limit(keys),
+            write_limits: keys.write_limits(),
+        };
         SeriesLimits {
+            patterns: self.patterns.iter().map(of_pattern).collect(),
             default: limit(&self.default),
             tenants,
             default_write_limits: self.default.write_limits(),
             write_limits,
         }
     }
+}
+
+/// Returns the entries of `tenant_patterns`, with the longest pattern first.
+fn read_patterns(entries: BTreeMap<String, Keys>, default: &Keys) -> Result<Vec<(TenantPattern, Keys)>, String> {
+    if entries.len() > PATTERNS_MAX {
+        return Err(format!("tenant_patterns can have at most {PATTERNS_MAX} entries"));
+    }
+
+    let mut patterns: Vec<(TenantPattern, Keys)> = Vec::new();
+    for (text, keys) in entries {
+        let pattern = TenantPattern::new(&text).map_err(|error| error.to_string())?;
+        let is_rival =
+            |other: &&TenantPattern| other.literal_len() == pattern.literal_len() && other.overlaps(&pattern);
+        if let Some(rival) = patterns.iter().map(|(other, _)| other).find(is_rival) {
+            return Err(format!("the patterns {rival} and {pattern} can match the same tenant, and neither is longer"));
+        }
+
+        let keys = keys.or(default.clone());
+        keys.check().map_err(|reason| format!("tenant pattern {text:?}: {reason}"))?;
+        patterns.push((pattern, keys));
+    }
+    patterns.sort_by_key(|(pattern, _)| Reverse(pattern.literal_len()));
+    Ok(patterns)
 }
 
 #[cfg(test)]
@@ -291,6 +336,16 @@ mod tests {
     }
 
     #[test]
+    fn a_key_comes_from_the_tenant_or_its_longest_pattern_or_the_default() {
+        let text = "default: {max_label_name_length: 1}
+tenant_patterns: {'t*': {max_label_name_length: 2}, 'team-*': {max_label_name_length: 3}, 'ops*': {}}
+tenants: {team-a: {max_label_name_length: 4}, team-b: {request_rate: 1}}";
+        let limits = Limits::read(text, None).unwrap();
+        let of = |name| limits.of(&TenantId::new(name).unwrap()).max_label_name_length.unwrap();
+        assert_eq!(["x", "ops", "tx", "team-c", "team-b", "team-a"].map(of), [1, 1, 2, 3, 3, 4]);
+    }
+
+    #[test]
     fn each_key_of_a_rate_falls_back_by_itself() {
         let text = "default: {request_rate: 2, request_burst_size: 9}\noverrides: {a: {request_rate: 3}, b: {request_rate: 0}}";
         let limits = Limits::read(text, None).unwrap();
@@ -303,6 +358,8 @@ mod tests {
         for (text, expected) in [
             ("tenants:\n  a: {series: 5}\n", "line 2"),
             ("tenants: {'a/b': {}}", "a/b"),
+            ("tenant_patterns: {a: {}}", "`a`"),
+            ("tenant_patterns: {'a*': {}, '*b': {}}", "neither is longer"),
             ("tenants: {a: {ingestion_rate: -1}}", "tenant \"a\": rates"),
             ("tenants: {a: {}}\noverrides: {b: {}}", "only one of them"),
         ] {

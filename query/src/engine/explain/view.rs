@@ -21,6 +21,7 @@ impl QueryRun<'_> {
         analyze: bool,
     ) -> BoxFuture<'_, Result<Explanation, QueryError>> {
         Box::pin(async move {
+            let (view, unlisted) = self.expand_view(view).await?;
             let (times, gathered) = if analyze {
                 self.gather(&view).await?
             } else {
@@ -28,6 +29,7 @@ impl QueryRun<'_> {
             };
             let run = self.at_times(times);
             let Gathered { plan, parts, mut warnings, mut infos, memory: _memory } = gathered;
+            warnings.extend(unlisted);
 
             let _turn = self.engine.turn(self.registered, self.tenant).await?;
             let (context, prepared) = run.prepare_view(&view, &plan, parts).await?;

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use pharos_auth::Identity;
-use pharos_model::TenantId;
+use pharos_auth::{GrantedTenants, Identity, Role};
 use pharos_node::App;
 use serde_json::{Value, json};
 
@@ -17,14 +16,20 @@ pub(super) async fn identity(State(app): State<Arc<App>>, authorized: Authorized
 }
 
 fn shown(identity: &Identity) -> Value {
-    let whole = identity.grants().map(|(role, tenant)| json!({"role": role.to_string(), "tenant": name_of(tenant)}));
-    let restricted = identity
-        .restricted_tenants()
-        .map(|tenant| json!({"role": "read", "tenant": name_of(tenant), "restricted": true}));
+    let whole = identity.grants().map(|(role, tenants)| shown_grant(role, tenants));
+    let restricted = identity.restricted_tenants().map(|tenants| {
+        let mut grant = shown_grant(Role::Read, tenants);
+        grant["restricted"] = true.into();
+        grant
+    });
     let grants: Vec<Value> = whole.chain(restricted).collect();
     json!({"name": identity.name, "grants": grants})
 }
 
-fn name_of(tenant: Option<&TenantId>) -> &str {
-    tenant.map_or("*", TenantId::as_str)
+fn shown_grant(role: Role, tenants: &GrantedTenants) -> Value {
+    let mut grant = json!({"role": role.to_string(), "tenant": tenants.to_string()});
+    if matches!(tenants, GrantedTenants::Pattern(_)) {
+        grant["pattern"] = true.into();
+    }
+    grant
 }

@@ -9,6 +9,7 @@ use futures::FutureExt;
 use http::{HeaderMap, header};
 use pharos_model::{LabelSet, ReadScope};
 use pharos_node::json::StatsDetail;
+use pharos_node::views::{Found, LookupKind, ViewLookup};
 use pharos_node::{App, IndexRequest};
 use pharos_promql::ast::Expr;
 use pharos_query::engine::{QueryRange, Reader, START_TIMESTAMPS_HEADER};
@@ -25,9 +26,9 @@ use super::super::params::{Params, parse_bool};
 use super::super::patterns::parse_params;
 use super::super::request_origin::RequestOrigin;
 use super::partial::{allows_partial, completeness, evaluate, uncached_if_partial};
-use super::tenants::{annotated, empty_tenant_annotation};
+use super::tenants::{annotated, tenant_annotations};
 use super::{json_response, success};
-use crate::read_scope::{Scope, ScopeOrView, lookback_warnings};
+use crate::read_scope::{ScopeOrView, lookback_warnings};
 
 /// Maximum number of points per series in a range query.
 const POINTS_MAX: i64 = 11_000;
@@ -53,7 +54,7 @@ pub(crate) async fn instant(
     check_limits(&app, &scope, &params, None).await?;
     let run = |options| app.engine.instant(scope.first(), query, ts, options).boxed();
     let (outcome, gaps) = evaluate(&app, &scope, &params, options, run).await?;
-    Ok(respond(annotated(&app, &scope, limited(outcome, limit)), &gaps, stats, &params))
+    Ok(respond(annotated(&app, &scope, limited(outcome, limit)).await, &gaps, stats, &params))
 }
 
 pub(crate) async fn range(
@@ -77,7 +78,7 @@ pub(crate) async fn range(
     check_limits(&app, &scope, &params, Some(range)).await?;
     let run = |options| app.engine.range(scope.first(), query, range, options).boxed();
     let (outcome, gaps) = evaluate(&app, &scope, &params, options, run).await?;
-    Ok(respond(annotated(&app, &scope, limited(outcome, limit)), &gaps, stats, &params))
+    Ok(respond(annotated(&app, &scope, limited(outcome, limit)).await, &gaps, stats, &params))
 }
 
 /// Applies the limits of the scope's tenants to the parameter `query`. An instant query has no `range`.
@@ -224,7 +225,7 @@ fn parsed(app: &App, params: &Params) -> Result<Expr, ApiError> {
 
 pub(crate) async fn exemplars(
     State(app): State<Arc<App>>,
-    Scope(scope): Scope,
+    ScopeOrView(scope): ScopeOrView,
     params: Params,
 ) -> Result<Response, ApiError> {
     let range = params.range()?;
@@ -241,16 +242,38 @@ pub(crate) async fn exemplars(
         let matcher_sets = selectors.clone();
         IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory, outage }
     };
+    let in_view = ViewLookup {
+        kind: LookupKind::Exemplars,
+        scope: &scope,
+        matcher_sets: &selectors,
+        range,
+        limit: None,
+        allows_partial: allows_partial(&params),
+        outage: None,
+        read_path: "",
+    };
+    let shared: &App = &app;
     let index = app.node.scoped(&scope);
     let read = |outage: Option<Arc<Outage>>| {
-        app.lookups.run(scope.first(), move |memory| index.exemplars(requested(memory, outage.clone()))).boxed()
+        async move {
+            // A view would take the lack of selectors for all series.
+            let lookup = ViewLookup { outage: outage.as_ref(), ..in_view };
+            let of_view = if in_view.matcher_sets.is_empty() { None } else { lookup.run(shared).await? };
+            if let Some(found) = of_view {
+                return Ok(found);
+            }
+
+            let tenant = in_view.scope.first();
+            let found = shared.lookups.run(tenant, |memory| index.exemplars(requested(memory, outage.clone()))).await;
+            found.map(|(exemplars, memory)| (Found { exemplars, ..Found::default() }, memory))
+        }
+        .boxed()
     };
-    let ((found, memory), gaps) =
+    let ((Found { exemplars: found, mut warnings, .. }, memory), gaps) =
         app.node.read_with(&scope, completeness(&params, app.flags.query_timeout), read).await?;
 
-    let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
-    let infos: Vec<String> = annotation.into_iter().collect();
-    let mut warnings = lookback_warnings(&scope, &selectors, range.start_ms);
+    let infos = tenant_annotations(&app, &scope, found.is_empty()).await;
+    warnings.extend(lookback_warnings(&scope, &selectors, range.start_ms));
     warnings.extend(app.observe_read(&scope, Reader::Exemplars, &selectors));
     warnings.extend_from_slice(&gaps);
     let response = json_response(json::exemplars_body(&found, &warnings, &infos));

@@ -24,7 +24,7 @@ use super::super::params::Params;
 use super::super::patterns::{PatternMemory, parse_params};
 use super::partial::{allows_partial, completeness, uncached_if_partial};
 use super::query::read_path;
-use super::tenants::empty_tenant_annotation;
+use super::tenants::tenant_annotations;
 use super::{json_response, truncate};
 use crate::read_scope::{ScopeOrView, lookback_warnings};
 
@@ -45,7 +45,7 @@ pub(crate) async fn labels(
         request.look_up(&app, |lookup| app.node.scoped(&request.scope).label_names(lookup).boxed()).await?;
     let mut warnings = truncate(names.len(), request.limit, |limit| names.truncate(limit));
     warnings.extend(request.labels_elsewhere(&app).await?);
-    Ok(request.respond(&app, names, warnings, read))
+    Ok(request.respond(&app, names, warnings, read).await)
 }
 
 pub(crate) async fn label_values(
@@ -69,7 +69,7 @@ pub(crate) async fn label_values(
         request.look_up(&app, |lookup| app.node.scoped(&request.scope).label_values(&name, lookup).boxed()).await?;
     let mut warnings = truncate(values.len(), request.limit, |limit| values.truncate(limit));
     warnings.extend(request.labels_elsewhere(&app).await?);
-    Ok(request.respond(&app, values, warnings, read))
+    Ok(request.respond(&app, values, warnings, read).await)
 }
 
 pub(crate) async fn series(
@@ -88,7 +88,7 @@ pub(crate) async fn series(
     let ((mut found, elsewhere), read) = request.look_up(&app, |lookup| request.series(&app, lookup).boxed()).await?;
     let mut warnings = truncate(found.len(), request.limit, |limit| found.truncate(limit));
     warnings.extend(elsewhere);
-    Ok(request.respond(&app, found, warnings, read))
+    Ok(request.respond(&app, found, warnings, read).await)
 }
 
 /// The parameters that the three endpoints share.
@@ -163,15 +163,15 @@ impl SeriesRequest {
         };
 
         let read = FinishedRead { memory, gaps };
-        let Found { mut strings, mut series, mut warnings } = found;
+        let Found { mut strings, mut series, mut warnings, .. } = found;
         if matches!(kind, LookupKind::Series) {
             warnings.extend(truncate(series.len(), self.limit, |limit| series.truncate(limit)));
-            return Ok(Some(self.respond(app, series, warnings, read)));
+            return Ok(Some(self.respond(app, series, warnings, read).await));
         }
 
         warnings.extend(truncate(strings.len(), self.limit, |limit| strings.truncate(limit)));
         let strings: StringList = strings.iter().map(String::as_str).collect();
-        Ok(Some(self.respond(app, strings, warnings, read)))
+        Ok(Some(self.respond(app, strings, warnings, read).await))
     }
 
     /// Returns the matching series of this cluster and of the remote read endpoints, with the warnings of those
@@ -198,12 +198,13 @@ impl SeriesRequest {
     }
 
     /// Builds the response, which stays charged to the memory of the read until it is sent.
-    fn respond(&self, app: &App, list: impl List, mut warnings: Vec<Warning>, read: FinishedRead) -> Response {
+    async fn respond(&self, app: &App, list: impl List, mut warnings: Vec<Warning>, read: FinishedRead) -> Response {
         warnings.extend_from_slice(&read.gaps);
         warnings.extend(lookback_warnings(&self.scope, &self.matcher_sets, self.range.start_ms));
         warnings.extend(app.observe_read(&self.scope, Reader::Lookup, &self.matcher_sets));
-        let annotation = if list.len() == 0 { empty_tenant_annotation(app, &self.scope) } else { None };
-        let response = json_response(json::list_response(list, warnings, annotation.into_iter().collect()));
+        let is_empty = list.len() == 0;
+        let infos = tenant_annotations(app, &self.scope, is_empty).await;
+        let response = json_response(json::list_response(list, warnings, infos));
         until_sent(uncached_if_partial(response, &read.gaps), read.memory)
     }
 

@@ -9,10 +9,11 @@ use axum::response::Response;
 use pharos_config::credentials::shown_label;
 use pharos_ingest::scrape::target_report::{Family, PoolSnapshots, TargetFilter, TargetMetadata, TargetSnapshot};
 use pharos_model::time::rfc3339_millis;
-use pharos_model::{LabelSet, Metadata, TenantId, duration, redact};
+use pharos_model::{LabelSet, Metadata, ReadScope, TenantId, duration, redact};
 use pharos_node::App;
 use pharos_replica::off_thread;
 use serde::{Serialize, Serializer};
+use pharos_query::view::{Backend, Views};
 use serde_json::{Map, Value, json};
 
 use super::super::error::ApiError;
@@ -175,9 +176,9 @@ pub(crate) async fn metadata(
 
     let mut families: BTreeMap<String, BTreeSet<Metadata>> = BTreeMap::new();
     let mut warnings = BTreeSet::new();
-    for part in scope.tenants() {
-        let (gathered, _) =
-            app.lookups.run(&part.tenant, |_| async { Ok(app.families(&part.tenant, metric).await) }).await?;
+    let tenants = tenants_with_metadata(&app, &scope, &mut warnings).await?;
+    for tenant in &tenants {
+        let (gathered, _) = app.lookups.run(tenant, |_| async { Ok(app.families(tenant, metric).await) }).await?;
         for Family { name, metadata } in gathered.merged {
             families.entry(name).or_default().insert(metadata);
         }
@@ -197,6 +198,31 @@ pub(crate) async fn metadata(
         })
         .collect();
     Ok(warned(&data, &Vec::from_iter(warnings)))
+}
+
+/// Returns the tenants of a scope, or those of this cluster that are sources of its view.
+async fn tenants_with_metadata(
+    app: &App,
+    scope: &ReadScope,
+    warnings: &mut BTreeSet<String>,
+) -> Result<Vec<TenantId>, ApiError> {
+    let Some(view) = app.views.of_scope(scope)? else {
+        return Ok(scope.tenants().iter().map(|part| part.tenant.clone()).collect());
+    };
+    // Like the metadata of a node that is down, that of an unlisted tenant is left out with a warning.
+    let (view, unlisted) = app.views.expand(view, true).await?;
+    warnings.extend(unlisted.map(|warning| warning.text));
+
+    let mut tenants = Vec::new();
+    for source in &view.sources {
+        match &source.backend {
+            Backend::Tenant(tenant) => tenants.push(tenant.clone()),
+            Backend::Remote(_) => {
+                warnings.insert(format!("the result lacks the metadata of the remote source {}", source.name));
+            }
+        }
+    }
+    Ok(tenants)
 }
 
 fn fill(entry: &mut Value, metadata: &Metadata) {

@@ -1,52 +1,51 @@
-//! Annotates an empty result with its tenant when the tenant is the likely cause. A user who sends `X-Scope-OrgID`
-//! unintentionally would otherwise look for the fault elsewhere.
+//! Annotates a result when the tenant is the likely cause of missing series. A user who mistypes `X-Scope-OrgID`, or
+//! sends it unintentionally, would otherwise look for the fault elsewhere.
 
 use pharos_model::{ReadScope, TenantId};
 use pharos_node::App;
 use pharos_query::{QueryOutcome, Value};
 
-/// Adds an info annotation if the result is empty and the tenant has no series while other tenants do.
-pub(crate) fn annotated(app: &App, scope: &ReadScope, mut outcome: QueryOutcome) -> QueryOutcome {
+pub(crate) async fn annotated(app: &App, scope: &ReadScope, mut outcome: QueryOutcome) -> QueryOutcome {
     let is_empty = match &outcome.value {
         Value::Vector(elements) => elements.is_empty(),
         Value::Matrix(series) => series.is_empty(),
         Value::Scalar(_) | Value::String { .. } => false,
     };
-    if is_empty {
-        outcome.infos.extend(empty_tenant_annotation(app, scope));
-    }
+    outcome.infos.extend(tenant_annotations(app, scope, is_empty).await);
     outcome
 }
 
-/// Returns the annotation for an empty result, if one applies.
-pub(crate) fn empty_tenant_annotation(app: &App, scope: &ReadScope) -> Option<String> {
-    let tenant = scope.first();
-    // The annotation reveals that other tenants exist.
-    let is_stored = !scope.is_cross_tenant() && !app.views.contains(tenant.as_str());
-    if !is_stored || app.node.has_series(tenant) || app.auth.state().is_enforced() {
-        None
+/// Names the tenants of a read that do not exist. The result of several tenants need not be empty to lack one of them.
+pub(crate) async fn tenant_annotations(app: &App, scope: &ReadScope, is_empty: bool) -> Vec<String> {
+    let first = scope.first();
+    if !(is_empty || scope.is_cross_tenant()) || app.views.contains(first.as_str()) {
+        return Vec::new();
+    }
+
+    let named = scope.tenants().iter().map(|part| part.tenant.clone());
+    let named: Vec<TenantId> = named.filter(|tenant| *tenant != TenantId::anonymous()).collect();
+    let missing = app.node.missing_tenants(named).await;
+    if !missing.is_empty() || scope.is_cross_tenant() {
+        return missing.iter().map(about_missing).collect();
+    }
+
+    // This annotation reveals that other tenants exist.
+    let is_idle = !app.auth.state().is_enforced() && !app.node.has_series(first) && app.node.has_any_series();
+    is_idle.then(|| about_idle(first)).into_iter().collect()
+}
+
+fn about_missing(tenant: &TenantId) -> String {
+    let advice = if tenant.as_str().contains('*') {
+        "X-Scope-OrgID takes no patterns, but a view with tenant_patterns does"
     } else {
-        annotation(tenant, app.node.has_any_series())
-    }
+        "the X-Scope-OrgID header selects the tenant, and its first sample creates it"
+    };
+    format!("tenant \"{tenant}\" does not exist: {advice}")
 }
 
-fn annotation(tenant: &TenantId, others_have_series: bool) -> Option<String> {
-    others_have_series.then(|| {
-        format!(
-            "tenant \"{tenant}\" has no current series on this node, but other tenants do: the X-Scope-OrgID header selects the tenant, and the default is \"{}\"",
-            TenantId::anonymous()
-        )
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_tenant_without_series_among_others_is_remarked_on() {
-        let a = TenantId::new("a").unwrap();
-        assert_eq!(annotation(&a, false), None);
-        assert!(annotation(&a, true).unwrap().starts_with("tenant \"a\" has no current series"));
-    }
+fn about_idle(tenant: &TenantId) -> String {
+    format!(
+        "tenant \"{tenant}\" has no current series on this node, but other tenants do: the X-Scope-OrgID header selects the tenant, and the default is \"{}\"",
+        TenantId::anonymous()
+    )
 }

@@ -24,8 +24,10 @@ pub(crate) mod rejections;
 pub(crate) mod request;
 mod response;
 mod senders;
+mod shares;
 mod submitted;
 mod tenant_rules;
+mod tenant_split;
 
 pub(crate) use decode::INLINE_BODY_BYTES_MAX;
 pub use decode::{Decode, DecodeOptions};
@@ -45,3 +47,4 @@ pub use request::{Exemplar, RequestField, RequestMetadata, RequestReader, Series
 pub use response::{NeedsTooMuchMemory, Skipped, WriteError, WriteSummary};
 pub use submitted::SubmittedSamples;
 pub use tenant_rules::{HaRules, SourceRules, TenantLabelLimits, TenantRules};
+pub use tenant_split::{Destination, TenantSplit};

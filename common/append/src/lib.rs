@@ -234,6 +234,11 @@ pub trait Sink: fmt::Debug + Send + Sync {
     /// Stores a batch. Returns once every accepted sample is on disk on a quorum of its partition's replicas.
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError>;
 
+    /// Returns a sink for the batches of one task that waits for all of them, if they can share messages.
+    fn joined(self: Arc<Self>) -> Option<Arc<dyn Sink>> {
+        None
+    }
+
     /// Returns whether batches may use [`SampleBatch::creates_series_only`] and [`SampleBatch::scrape_markers`].
     fn stores_whole_scrapes(&self) -> bool {
         false

@@ -14,7 +14,7 @@ use crate::compression::{BodyCollector, BodyLimits, Encoding};
 use crate::receive::rejections::Rejections;
 use crate::receive::{
     Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RefusalCost, RefusalObserver, RefusedSamples,
-    RequestMemory, RequestPermit, SubmittedSamples, TenantRules, WriteError, WriteSummary,
+    RequestMemory, RequestPermit, SubmittedSamples, TenantRules, TenantSplit, WriteError, WriteSummary,
 };
 
 /// The size of the parts in which a request is stored, in bytes of remote write encoding.
@@ -134,12 +134,18 @@ impl Admission {
     }
 
     pub fn with_rules(mut self, rules: TenantRules) -> Self {
-        self.permit.rules = rules;
+        self.permit.destination.rules = rules;
         self
     }
 
     pub fn with_refusal_observer(mut self, observer: RefusalObserver) -> Self {
-        self.permit.refusals = observer;
+        self.permit.destination.refusals = observer;
+        self
+    }
+
+    /// Lets a label select the tenant of each series.
+    pub fn with_split(mut self, split: Option<Arc<dyn TenantSplit>>) -> Self {
+        self.permit.split = split;
         self
     }
 
@@ -152,7 +158,7 @@ impl Admission {
     }
 
     /// Stores the request's points, with the same guarantees as [`crate::remote_write::Admission::write`].
-    #[tracing::instrument(level = "debug", name = "otlp", skip_all, fields(tenant = %self.permit.tenant, bytes = body.len()))]
+    #[tracing::instrument(level = "debug", name = "otlp", skip_all, fields(tenant = %self.permit.destination.tenant, bytes = body.len()))]
     pub async fn write(self, body: Bytes) -> Result<WriteSummary, ExportError> {
         let message = self.message(body).await.inspect_err(|error| {
             if let ExportError::Write(error) = error {

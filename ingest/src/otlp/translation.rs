@@ -435,6 +435,7 @@ impl<'a> Part<'a, '_> {
 
         let bytes = times.len().saturating_mul(labels.all().len() + SERIES_BYTES);
         self.spend(bytes)?;
+        self.put_metadata(target_info::NAME, MetricType::Gauge, target_info::HELP.as_bytes(), "");
 
         let Buffers { labels, sample, .. } = &mut self.buffers;
         let mut name = Vec::new();
@@ -446,7 +447,6 @@ impl<'a> Part<'a, '_> {
             }
         }
 
-        self.put_metadata(target_info::NAME, MetricType::Gauge, target_info::HELP.as_bytes(), "");
         Ok(())
     }
 }

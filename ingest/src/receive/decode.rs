@@ -29,6 +29,11 @@ pub trait Decode {
         false
     }
 
+    /// Returns whether metadata comes without series. Otherwise an entry describes the series that follow it.
+    fn has_detached_metadata(&self) -> bool {
+        false
+    }
+
     /// Returns whether another part follows the most recently decoded one.
     fn has_more(&self) -> bool {
         false

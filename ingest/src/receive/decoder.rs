@@ -109,6 +109,16 @@ pub struct Decoded {
     pub(super) sent: SampleOrigins,
 }
 
+impl Decoded {
+    /// Rejects all samples of the batch, and empties it.
+    pub(super) fn reject_batch(&mut self, reason: &'static str, text: String) {
+        let batch = std::mem::take(&mut self.batch);
+        self.rejections.histograms += batch.histograms.known.len() + batch.histograms.fresh.len();
+        self.rejections.add(reason, batch.known.len() + batch.fresh.len(), || text.clone(), String::new);
+        self.rejections.first = Some(text);
+    }
+}
+
 impl SampleOrigins {
     pub(super) fn len(&self) -> usize {
         self.known.len() + self.fresh.len()
@@ -459,7 +469,7 @@ fn series_at<T>(body: &[u8], at: u32, read: impl FnOnce(Series<'_>) -> T) -> Res
     }
 }
 
-fn to_model(entry: RequestMetadata<'_>) -> (String, Metadata) {
+pub(super) fn to_model(entry: RequestMetadata<'_>) -> (String, Metadata) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let metadata = Metadata { metric_type: entry.metric_type, help: text(entry.help), unit: text(entry.unit) };
     (text(entry.family), metadata)

@@ -22,6 +22,8 @@ pub(super) struct HaPart {
     rejections: Rejections,
     is_long: bool,
     is_delta: bool,
+    has_detached_metadata: bool,
+    has_more: bool,
     ts_max: TimestampMs,
     pub(super) survey: Survey,
     /// One for each sender of the survey. The caller fills it before decoding.
@@ -63,6 +65,8 @@ impl HaPart {
             rejections,
             is_long,
             is_delta,
+            has_detached_metadata: request.has_detached_metadata(),
+            has_more: request.has_more(),
             ts_max,
             survey,
             verdicts: Vec::new(),
@@ -186,5 +190,13 @@ impl Decode for HaPart {
 
     fn is_delta(&self) -> bool {
         self.is_delta
+    }
+
+    fn has_detached_metadata(&self) -> bool {
+        self.has_detached_metadata
+    }
+
+    fn has_more(&self) -> bool {
+        self.has_more
     }
 }

@@ -1,7 +1,7 @@
 //! Notes the tenants whose pushes this node has kept waiting or has told to retry. Their senders fall behind, so rules
 //! must not take the missing samples for the end of their series.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -23,27 +23,58 @@ pub struct PushDelay {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct PushDelays(Mutex<DelaysByTenant>);
+pub(super) struct PushDelays {
+    delays: Mutex<DelaysByTenant>,
+    /// The tenants that have got shares of a tenant's requests. A delayed request has not been split yet.
+    shares: Mutex<BTreeMap<TenantId, BTreeSet<TenantId>>>,
+}
 
 impl PushDelays {
-    pub(super) fn note(&self, tenant: &TenantId, delay: PushDelay) {
-        let mut delays = self.0.lock();
-        let named = Some(tenant.clone());
-        let key = if delays.len() < TENANTS_MAX || delays.contains_key(&named) { named } else { None };
+    /// Makes the delays of requests for `from` count for `tenant` too.
+    pub(super) fn add_share(&self, from: &TenantId, tenant: &TenantId) {
+        let mut shares = self.shares.lock();
+        if shares.len() < TENANTS_MAX || shares.contains_key(from) {
+            let fed = shares.entry(from.clone()).or_default();
+            fed.extend((fed.len() < TENANTS_MAX).then(|| tenant.clone()));
+        }
+    }
 
-        let known = delays.entry(key).or_insert(delay);
-        known.period = known.period.union(delay.period);
-        known.has_refusals |= delay.has_refusals;
+    pub(super) fn note(&self, tenant: &TenantId, delay: PushDelay) {
+        merge(&mut self.delays.lock(), tenant, delay);
     }
 
     pub(super) fn take(&self) -> DelaysByTenant {
-        std::mem::take(&mut self.0.lock())
+        let mut delays: DelaysByTenant = std::mem::take(&mut self.delays.lock());
+        let shares = self.shares.lock();
+        for (from, delay) in delays.clone() {
+            let fed = from.and_then(|from| shares.get(&from));
+            fed.into_iter().flatten().for_each(|tenant| merge(&mut delays, tenant, delay));
+        }
+        delays
     }
+}
+
+fn merge(delays: &mut DelaysByTenant, tenant: &TenantId, delay: PushDelay) {
+    let named = Some(tenant.clone());
+    let key = if delays.len() < TENANTS_MAX || delays.contains_key(&named) { named } else { None };
+
+    let known = delays.entry(key).or_insert(delay);
+    known.period = known.period.union(delay.period);
+    known.has_refusals |= delay.has_refusals;
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_delay_counts_for_the_tenants_that_get_shares() {
+        let delays = PushDelays::default();
+        let [from, team] = ["from", "team"].map(|name| TenantId::new(name).unwrap());
+        delays.add_share(&from, &team);
+        delays.note(&from, PushDelay { period: TimeRange::new(1, 2), has_refusals: true });
+        assert_eq!(Vec::from_iter(delays.take().into_keys()), [Some(from), Some(team)]);
+    }
 
     #[test]
     fn tenants_beyond_the_limit_are_noted_without_their_names() {

@@ -1,11 +1,16 @@
 //! Stores the metric metadata from senders, for the metadata API. It is not persisted, because senders resend it every
 //! minute.
 
+mod claims;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 use pharos_model::{Metadata, TenantId};
+
+use self::claims::Claims;
+pub(super) use self::claims::families_of;
 
 /// Maximum length of a metric name, help text or unit, in bytes. Metadata with a longer one is dropped.
 const TEXT_BYTES_MAX: usize = 16 << 10;
@@ -33,6 +38,7 @@ pub struct MetadataStore {
     metrics_per_tenant_max: usize,
     memory_bytes_max: usize,
     tenants: RwLock<Tenants>,
+    claims: Claims,
 }
 
 #[derive(Debug, Default)]
@@ -83,7 +89,16 @@ fn bytes_of(name: &str, metadata: &Metadata) -> usize {
 impl MetadataStore {
     /// Creates an empty store. A tenant's metrics beyond `metrics_per_tenant_max` are dropped.
     pub fn new(metrics_per_tenant_max: usize) -> Self {
-        Self { metrics_per_tenant_max, memory_bytes_max: MEMORY_BYTES_MAX, tenants: RwLock::default() }
+        Self {
+            metrics_per_tenant_max,
+            memory_bytes_max: MEMORY_BYTES_MAX,
+            tenants: RwLock::default(),
+            claims: Claims::default(),
+        }
+    }
+
+    pub(super) fn claims(&self) -> &Claims {
+        &self.claims
     }
 
     /// Stores metadata, replacing earlier metadata of the same metrics. Returns how many entries exceed a limit.
@@ -111,6 +126,7 @@ impl MetadataStore {
     /// Removes the metadata of a deleted tenant.
     pub fn remove(&self, tenant: &TenantId) {
         self.tenants.write().take(tenant);
+        self.claims.remove(tenant);
     }
 
     pub fn get(&self, tenant: &TenantId, metric: &str) -> Option<Arc<Metadata>> {

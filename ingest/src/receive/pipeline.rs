@@ -6,7 +6,9 @@
 mod ha;
 mod labelled;
 mod permit;
+mod split;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,19 +16,20 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sink, WriteRequest};
-use pharos_model::{Clock, TimestampMs};
+use pharos_model::{Clock, TenantId, TimestampMs};
 use pharos_overload::{Permits, WorkTimer};
 use tokio::sync::Semaphore;
 
 pub(crate) use self::permit::RequestPermit;
 use super::decoder::{Decoded, Decoder, SampleOrigins, Scratch};
+use super::deduplicate::Pass;
 use super::delays::PushDelays;
 use super::in_flight::Gate;
 use super::limits::RequestLimits;
-use super::rejections::{INVALID_LABELS, Rejections};
+use super::rejections::{INVALID_LABELS, RefusedSamples, Rejections};
 use super::response::Total;
 use super::senders::{SampleTimes, Senders};
-use super::{Decode, MetadataStore, Metrics, RequestMemory, SourceRules, WriteError, WriteSummary};
+use super::{Decode, Destination, MetadataStore, Metrics, RequestMemory, SourceRules, WriteError, WriteSummary};
 use crate::compression::BodyLimits;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
@@ -192,53 +195,73 @@ impl Receiver {
         mut request: D,
     ) -> Result<(D, Total), WriteError> {
         self.maintain_cache();
-        let RequestPermit { submitted, rules, .. } = permit;
-        let mut total = Total::default();
-        let mut shared = None;
-        let mut memory = permit.memory.clone();
+        let memory = permit.memory.clone();
+        let mut writing = Writing { permit, memory, ts_max: 0, requests: BTreeMap::new(), total: Total::default() };
         loop {
-            // Only the first part is charged, because the later parts reuse its memory.
-            let memory = std::mem::take(&mut memory);
-            let ts_max = self.clock.now_ms().saturating_add(self.ahead_ms);
-            let (decoded, scratch);
-            (request, decoded, scratch) = match &rules.ha {
-                None => self.decode(permit, request, memory, ts_max).await?,
+            writing.ts_max = self.clock.now_ms().saturating_add(self.ahead_ms);
+            request = match &permit.destination.rules.ha {
+                None => self.store_part(&mut writing, request, Pass::Rest).await?,
                 // Boxed, so that the futures of other tenants do not grow.
-                Some(ha) => Box::pin(self.decode_ha(permit, ha, request, memory, ts_max, &mut total)).await?,
+                Some(ha) => Box::pin(self.store_ha_part(&mut writing, ha, request)).await?,
             };
 
-            match decoded {
-                Ok(mut decoded) => {
-                    let shared = shared.get_or_insert_with(|| Arc::new(WriteRequest::new(request.has_more())));
-                    decoded.batch.request = Some(Arc::clone(shared));
-                    submitted.add(decoded.samples - decoded.rejections.samples);
-                    total.add(self.store(permit, decoded, scratch).await)?;
-                }
-                Err(error) => {
-                    self.reuse_scratch(scratch);
-                    return Err(error);
-                }
-            }
-
             if !request.has_more() {
+                let mut total = writing.total;
                 return total.retry.take().map_or(Ok((request, total)), Err);
             }
+            // Only the first part is charged, because the later parts reuse its memory.
+            writing.memory = RequestMemory::default();
         }
+    }
+
+    /// Decodes and stores the next part of a request, or one pass over the part of an HA pair.
+    async fn store_part<D: Decode + Send + 'static>(
+        self: &Arc<Self>,
+        writing: &mut Writing<'_>,
+        request: D,
+        pass: Pass,
+    ) -> Result<D, WriteError> {
+        let permit = writing.permit;
+        if let Some(split) = &permit.split {
+            return Box::pin(self.store_shares(writing, split, request, pass)).await;
+        }
+
+        let destination = &permit.destination;
+        let (request, decoded, scratch) =
+            self.decode(destination, request, writing.memory.clone(), writing.ts_max).await?;
+        let mut decoded = match decoded {
+            Ok(decoded) => decoded,
+            Err(error) => {
+                self.reuse_scratch(scratch);
+                return Err(error);
+            }
+        };
+
+        writing.prepare(&mut decoded, pass, request.has_more());
+        let target = Target { destination, sink: &*self.sink, split_from: None };
+        let written = self.store(target, decoded, scratch, pass).await;
+        writing.total.add(written)?;
+        Ok(request)
+    }
+
+    fn scratch_for(&self, destination: &Destination, memory: RequestMemory) -> Scratch {
+        let mut scratch = self.scratches.lock().pop().unwrap_or_default();
+        (scratch.memory, scratch.label_limits) = (memory, destination.rules.labels);
+        scratch.out_of_order_window_ms = destination.rules.out_of_order_window_ms;
+        scratch.drops.clone_from(&destination.rules.drops);
+        scratch
     }
 
     async fn decode<D: Decode + Send + 'static>(
         self: &Arc<Self>,
-        permit: &RequestPermit,
+        destination: &Destination,
         mut request: D,
         memory: RequestMemory,
         ts_max: TimestampMs,
     ) -> Result<(D, Result<Decoded, WriteError>, Scratch), WriteError> {
-        let mut scratch = self.scratches.lock().pop().unwrap_or_default();
-        (scratch.memory, scratch.label_limits) = (memory, permit.rules.labels);
-        scratch.out_of_order_window_ms = permit.rules.out_of_order_window_ms;
-        scratch.drops.clone_from(&permit.rules.drops);
+        let mut scratch = self.scratch_for(destination, memory);
         let receiver = self.clone();
-        let tenant = permit.tenant.clone();
+        let tenant = destination.tenant.clone();
         let is_long = request.is_long();
         let decode = move || {
             let decoded = receiver.decoder.decode(&tenant, &mut request, ts_max, &mut scratch);
@@ -263,22 +286,26 @@ impl Receiver {
 
     async fn store(
         self: &Arc<Self>,
-        permit: &RequestPermit,
+        target: Target<'_>,
         decoded: Decoded,
         scratch: Scratch,
+        pass: Pass,
     ) -> Result<WriteSummary, WriteError> {
-        let (summary, rejections) = self.append(permit, decoded, scratch).await?;
-        self.write_result(permit, summary, rejections)
+        if pass == Pass::StandbyDeltas {
+            return Box::pin(self.check_standby_deltas(target, decoded, scratch)).await;
+        }
+        let (summary, rejections) = self.append(target, decoded, scratch).await?;
+        self.write_result(target.destination, summary, rejections)
     }
 
     /// Appends a batch. The summary still includes the rejected samples.
     async fn append(
         self: &Arc<Self>,
-        permit: &RequestPermit,
+        target: Target<'_>,
         decoded: Decoded,
         scratch: Scratch,
     ) -> Result<(WriteSummary, Rejections), WriteError> {
-        let tenant = &permit.tenant;
+        let Destination { tenant, rules, .. } = target.destination;
         let Decoded { mut batch, metadata, samples, histograms, fresh_series, dropped, rejections, sent } = decoded;
         let is_delta = batch.is_delta;
         let in_order_only = batch.in_order_only;
@@ -292,12 +319,17 @@ impl Receiver {
         let ahead = RejectReason::TooFarAhead.reason();
         let brought = SampleTimes { current: self.is_current(&batch), ahead: rejections.count(ahead) > 0 };
         let must_wait = self.senders.must_wait(brought, &*self.clock);
-        let mut waiting = PendingAppend { sent, rejections, scratch, sources: permit.rules.sources.clone() };
+        let mut waiting = PendingAppend { sent, rejections, scratch, sources: rules.sources.clone() };
 
         // The loop repeats only for samples with stale handles. They are resent by labels, which cannot be stale.
         while !(batch.known.is_empty() && batch.fresh.is_empty() && batch.exemplars.is_empty()) {
+            if let Some(from) = target.split_from.filter(|_| !batch.fresh.is_empty()) {
+                self.delays.add_share(from, tenant);
+                self.metadata.claims().add(from, tenant, batch.fresh.iter().filter_map(|it| it.labels.metric_name()));
+            }
+
             batch.is_retried = true;
-            let mut outcome = self.sink.append(Arc::new(batch)).await?;
+            let mut outcome = target.sink.append(Arc::new(batch)).await?;
             if in_order_only {
                 // The other server of an HA pair has already stored these times.
                 use RejectReason::{DuplicateTimestamp, OutOfBounds, OutOfOrder};
@@ -350,9 +382,15 @@ impl Receiver {
         if is_long { defer(settle).await? } else { settle() }
     }
 
+    /// Returns the result for samples of which none is stored.
+    fn only_rejections(&self, destination: &Destination, rejections: Rejections) -> Result<WriteSummary, WriteError> {
+        let Rejections { samples, histograms, .. } = rejections;
+        self.write_result(destination, WriteSummary { samples, histograms, ..WriteSummary::default() }, rejections)
+    }
+
     fn write_result(
         &self,
-        permit: &RequestPermit,
+        destination: &Destination,
         mut summary: WriteSummary,
         rejections: Rejections,
     ) -> Result<WriteSummary, WriteError> {
@@ -365,7 +403,7 @@ impl Receiver {
         self.metrics.dropped.inc_by((summary.dropped.floats + summary.dropped.histograms) as u64);
         self.metrics.invalid_labels.inc_by(rejections.count(INVALID_LABELS) as u64);
         for (reason, refused) in rejections.by_reason {
-            permit.report_refused(reason, refused);
+            self.report_refused(destination, reason, refused);
         }
 
         match rejections.first {
@@ -374,6 +412,12 @@ impl Receiver {
                 Err(WriteError::PartlyRejected { first, refused: rejections.samples, samples, stored: summary })
             }
         }
+    }
+
+    /// Counts samples that were rejected permanently, and tells the observer.
+    fn report_refused(&self, destination: &Destination, reason: &'static str, refused: RefusedSamples) {
+        self.metrics.refused.with_label_values(&[reason]).inc_by(refused.count as u64);
+        destination.refusals.notify(reason, refused);
     }
 
     fn reuse_scratch(&self, mut scratch: Scratch) {
@@ -401,6 +445,42 @@ impl Receiver {
         self.metrics.uncached.inc_by(self.cache.take_left_out());
         self.metrics.cache_bytes.set(self.cache.memory_bytes() as i64);
     }
+}
+
+/// The state of a request that is being stored.
+struct Writing<'a> {
+    permit: &'a RequestPermit,
+    /// The budget of the current part, and the newest timestamp that it may have.
+    memory: RequestMemory,
+    ts_max: TimestampMs,
+    /// What the batches of each tenant have in common.
+    requests: BTreeMap<TenantId, Arc<WriteRequest>>,
+    total: Total,
+}
+
+impl Writing<'_> {
+    /// Completes a batch of a pass, and counts it as submitted. `has_more` says whether another part follows.
+    fn prepare(&mut self, decoded: &mut Decoded, pass: Pass, has_more: bool) {
+        match pass {
+            Pass::StandbyDeltas => return,
+            Pass::Continuations => decoded.batch.in_order_only = true,
+            Pass::Rest => {
+                let request = self.requests.entry(decoded.batch.tenant.clone());
+                let request = request.or_insert_with(|| Arc::new(WriteRequest::new(has_more)));
+                decoded.batch.request = Some(Arc::clone(request));
+            }
+        }
+        self.permit.submitted.add(decoded.samples - decoded.rejections.samples);
+    }
+}
+
+/// Where a batch goes.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    destination: &'a Destination,
+    sink: &'a dyn Sink,
+    /// The tenant of the request, if the batch is a share of it.
+    split_from: Option<&'a TenantId>,
 }
 
 /// The state that is needed to process the outcome of an append.

@@ -64,6 +64,10 @@ pub(crate) const INVALID_LABELS: &str = "invalid_labels";
 pub(crate) const LABEL_LIMIT: &str = "label_limit";
 pub(crate) const HA_CLUSTER: &str = "ha_cluster";
 pub(crate) const HISTOGRAM: &str = "histogram";
+/// The reasons for a whole share of a split request.
+pub(crate) const RATE_LIMIT: &str = "rate_limit";
+pub(crate) const TENANT_LIMIT: &str = "tenant_limit";
+pub(crate) const TOO_LARGE: &str = "too_large";
 /// The reason for a series without samples. Its count is always 0.
 pub(crate) const NO_SAMPLES: &str = "no_samples";
 

@@ -97,6 +97,11 @@ impl<'a> RequestReader<'a> {
         Self { samples_max, ..self }
     }
 
+    /// Returns the offset of the next entry in the body.
+    pub(super) fn position(&self) -> usize {
+        self.fields.position()
+    }
+
     /// Creates a reader at a previously found series, given its [`Series::at`].
     pub fn series_at(body: &'a [u8], at: usize) -> Self {
         Self { fields: Reader::within(body, at, body.len()), ..Self::new(body) }

@@ -1,9 +1,11 @@
 //! The outcomes of a write request: stored, rejected permanently, or to be retried later.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http::StatusCode;
 use pharos_append::AppendError;
+use pharos_model::TenantId;
 
 use crate::compression::BodyError;
 use crate::wire::WireError;
@@ -57,9 +59,29 @@ pub(crate) struct Total {
     first: Option<String>,
     /// The reason why some samples were left out, for which the request fails once all others are stored.
     pub(super) retry: Option<WriteError>,
+    /// Whether the last pass had a delta of a standby whose copy has yet to be counted.
+    pub(super) has_waiting_deltas: bool,
+    /// The tenants of a split request that had rejected samples.
+    refusing: BTreeSet<TenantId>,
 }
 
+/// Maximum number of tenants that an error names. Prometheus logs only its first kilobyte.
+const NAMED_TENANTS_MAX: usize = 20;
+
 impl Total {
+    /// Like [`Self::add`], for one tenant's share of a part.
+    pub(super) fn add_share(
+        &mut self,
+        tenant: TenantId,
+        mut written: Result<WriteSummary, WriteError>,
+    ) -> Result<(), WriteError> {
+        if let Err(WriteError::PartlyRejected { first, .. }) = &mut written {
+            first.insert_str(0, &format!("in {tenant}: "));
+            self.refusing.insert(tenant);
+        }
+        self.add(written)
+    }
+
     /// Adds the result of one part. A returned error applies to the whole request.
     pub(super) fn add(&mut self, written: Result<WriteSummary, WriteError>) -> Result<(), WriteError> {
         let stored = match written {
@@ -72,6 +94,10 @@ impl Total {
                 self.refused += refused;
                 self.first.get_or_insert(first);
                 stored
+            }
+            Err(WriteError::AwaitsDelta) => {
+                self.has_waiting_deltas = true;
+                return Ok(());
             }
             Err(error) => return Err(error),
         };
@@ -91,8 +117,13 @@ impl Total {
     pub(crate) fn write_result(self) -> Result<WriteSummary, WriteError> {
         match self.first {
             None => Ok(self.summary),
-            Some(first) => {
-                let Self { summary: stored, samples, refused, .. } = self;
+            Some(mut first) => {
+                let Self { summary: stored, samples, refused, refusing, .. } = self;
+                if !refusing.is_empty() {
+                    let names: Vec<&str> = refusing.iter().take(NAMED_TENANTS_MAX).map(TenantId::as_str).collect();
+                    let more = if refusing.len() > names.len() { " and others" } else { "" };
+                    first = format!("samples of {}{more} were refused, first {first}", names.join(", "));
+                }
                 Err(WriteError::PartlyRejected { first, refused, samples, stored })
             }
         }

@@ -24,6 +24,10 @@ impl Decode for RequestBody {
         self.compressed.len() > INLINE_BODY_BYTES_MAX || (self.version == Version::Two && may_expand())
     }
 
+    fn has_detached_metadata(&self) -> bool {
+        self.version == Version::One
+    }
+
     fn decode<'b>(
         &mut self,
         options: DecodeOptions<'_>,

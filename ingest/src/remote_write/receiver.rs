@@ -7,8 +7,8 @@ use pharos_model::TenantId;
 
 use super::{RequestBody, RequestHeaders, Version};
 use crate::receive::{
-    Receiver, RefusalCost, RefusalObserver, RequestMemory, RequestPermit, SubmittedSamples, TenantRules, WriteError,
-    WriteSummary,
+    Receiver, RefusalCost, RefusalObserver, RequestMemory, RequestPermit, SubmittedSamples, TenantRules, TenantSplit,
+    WriteError, WriteSummary,
 };
 
 /// A write request that has been admitted.
@@ -42,12 +42,18 @@ impl Admission {
     }
 
     pub fn with_rules(mut self, rules: TenantRules) -> Self {
-        self.permit.rules = rules;
+        self.permit.destination.rules = rules;
         self
     }
 
     pub fn with_refusal_observer(mut self, observer: RefusalObserver) -> Self {
-        self.permit.refusals = observer;
+        self.permit.destination.refusals = observer;
+        self
+    }
+
+    /// Lets a label select the tenant of each series.
+    pub fn with_split(mut self, split: Option<Arc<dyn TenantSplit>>) -> Self {
+        self.permit.split = split;
         self
     }
 
@@ -63,7 +69,7 @@ impl Admission {
     ///
     /// After a retryable error, some samples may have been stored, and resending them is safe. If the future is
     /// dropped, the append may or may not happen.
-    #[tracing::instrument(level = "debug", name = "remote_write", skip_all, fields(tenant = %self.permit.tenant, bytes = body.len()))]
+    #[tracing::instrument(level = "debug", name = "remote_write", skip_all, fields(tenant = %self.permit.destination.tenant, bytes = body.len()))]
     pub async fn write(self, body: Bytes) -> Result<WriteSummary, WriteError> {
         let (_, total) = self.permit.write(RequestBody { version: self.version, compressed: body }).await?;
         total.write_result()

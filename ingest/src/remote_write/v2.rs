@@ -112,8 +112,8 @@ impl V2Options<'_> {
             }
 
             self.put_samples(&parts, &symbols, &mut series, rejections)?;
-            put_bytes(out, 1, &series);
             put_metadata(&parts, &labels, &symbols, &mut last_family, out);
+            put_bytes(out, 1, &series);
             self.check_size(out)?;
         }
 

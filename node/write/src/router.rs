@@ -5,6 +5,7 @@ mod backlog;
 mod candidates;
 mod global_limits;
 mod handles;
+mod joined;
 mod limits;
 mod moved_markers;
 mod pacing;
@@ -44,6 +45,7 @@ use crate::reserve::with_reserve;
 use crate::sample_rates::WriteRates;
 use crate::series_limit::Ledger;
 use handles::handle;
+use joined::JoinedAppends;
 pub use limits::{PatternLimits, SeriesLimits, WriteLimits};
 pub use release::ReleaseRule;
 use route::Route;
@@ -216,6 +218,36 @@ impl WriteRouter {
         if batch.in_order_only { RecordTime { future_from_ms: TimestampMs::MAX, ..time } } else { time }
     }
 
+    /// Stores a batch. With an `outbox`, its first attempt shares the calls of other batches.
+    async fn append_through(
+        &self,
+        batch: Arc<SampleBatch>,
+        outbox: Option<&Arc<Outbox>>,
+    ) -> Result<AppendOutcome, AppendError> {
+        self.check_tenant(&batch.tenant)?;
+        if self.cluster.meta().deletions().is_deleting(batch.tenant.as_str()) {
+            return Err(tenant_deleted());
+        }
+        self.tenants.admit(&batch.tenant, || self.limits.load().tenants.contains_key(&batch.tenant))?;
+
+        let mut route = self.route(&batch.tenant).await?;
+        route.outbox = outbox.cloned();
+        let mut deadline = None;
+        loop {
+            let appended = if self.can_judge_age(&batch) {
+                self.append_by(&route, Arc::clone(&batch)).await
+            } else {
+                Box::pin(self.append_unsettled(&route, &batch)).await
+            };
+            if route.refusal().is_none() || Instant::now() >= *deadline.get_or_insert(Instant::now() + REROUTE_MAX) {
+                return appended;
+            }
+
+            // The parts that passed before a fence was raised are then reported as duplicates.
+            route = Box::pin(self.reroute(&batch.tenant, &route)).await?;
+        }
+    }
+
     async fn append_by(&self, route: &Route, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
         let mut outcome = AppendOutcome { handles: vec![None; batch.fresh.len()], ..AppendOutcome::default() };
         if batch.in_order_only {
@@ -294,10 +326,11 @@ impl WriteRouter {
         partitions.iter().try_for_each(|parts| self.check_space(parts.partition))?;
         let mut delayed = Vec::new();
         let linger = if selection.is_repeat { Duration::ZERO } else { batch.linger };
-        let outbox = (partitions.len() > 1).then(|| self.cluster.outbox());
+        let own = (partitions.len() > 1).then(|| self.cluster.outbox());
+        let outbox = route.outbox.as_deref().or(own.as_ref());
         // Wait for all partitions even after an error, so that the samples of a retry are already applied and are
         // reported as duplicates.
-        let send = |parts: PartitionParts| self.send(parts, route, linger, outbox.as_ref());
+        let send = |parts: PartitionParts| self.send(parts, route, linger, outbox);
         for responses in join_all(partitions.into_iter().map(send)).await {
             for PartResponse { partition, positions, response } in responses? {
                 let from = outcome.rejected.len();
@@ -420,27 +453,11 @@ impl Sink for WriteRouter {
         fields(tenant = %batch.tenant, known = batch.known.len(), fresh = batch.fresh.len())
     )]
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
-        self.check_tenant(&batch.tenant)?;
-        if self.cluster.meta().deletions().is_deleting(batch.tenant.as_str()) {
-            return Err(tenant_deleted());
-        }
-        self.tenants.admit(&batch.tenant, || self.limits.load().tenants.contains_key(&batch.tenant))?;
+        self.append_through(batch, None).await
+    }
 
-        let mut route = self.route(&batch.tenant).await?;
-        let mut deadline = None;
-        loop {
-            let appended = if self.can_judge_age(&batch) {
-                self.append_by(&route, Arc::clone(&batch)).await
-            } else {
-                Box::pin(self.append_unsettled(&route, &batch)).await
-            };
-            if route.refusal().is_none() || Instant::now() >= *deadline.get_or_insert(Instant::now() + REROUTE_MAX) {
-                return appended;
-            }
-
-            // The parts that passed before a fence was raised are then reported as duplicates.
-            route = Box::pin(self.reroute(&batch.tenant, &route)).await?;
-        }
+    fn joined(self: Arc<Self>) -> Option<Arc<dyn Sink>> {
+        Some(Arc::new(JoinedAppends { outbox: Arc::new(self.cluster.outbox()), router: self }))
     }
 
     fn stores_whole_scrapes(&self) -> bool {

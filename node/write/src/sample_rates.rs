@@ -37,6 +37,11 @@ impl WriteRates {
         self.push_requests.add(tenant, 1, now);
     }
 
+    /// Counts the stored samples of a split push, which is no request of the tenant.
+    pub fn count_share(&self, tenant: &TenantId, samples: usize, now: Duration) {
+        self.of_pushes.add(tenant, samples, now);
+    }
+
     pub fn count_query(&self, tenant: &TenantId, duration: Duration, now: Duration) {
         self.query_micros.add(tenant, duration.as_micros() as usize, now);
         self.metrics.count_query_time(tenant, duration);

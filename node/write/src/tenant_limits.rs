@@ -17,7 +17,7 @@ use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use pharos_cluster::meta::Documents;
 use pharos_config::PromDuration;
-use pharos_model::{Clock, TenantId, metrics};
+use pharos_model::{Clock, TenantId, TimestampMs, metrics};
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::peer_request;
 use pharos_replica::peers::partition_locator::PartitionLocator;
@@ -104,14 +104,33 @@ impl TenantLimits {
     /// Counts a write request, unless the tenant exceeds one of its rates.
     pub fn admit_write(&self, tenant: &TenantId) -> Result<(), LimitError> {
         let admitted = self.with_buckets(tenant, |buckets, rates, now| buckets.admit(tenant, rates, now));
-        admitted.unwrap_or(Ok(())).map_err(|exceeded| {
-            let Exceeded { key, rate, used, is_unconfirmed } = exceeded;
-            let per_second = rate.per_second;
-            let burst = rate.burst;
-            let detail =
-                format!("it allows {per_second} per second and a burst of {burst}, of which {used:.0} are used");
-            LimitError { is_unconfirmed, ..self.refuse(tenant, key, detail, Some(exceeded.wait())) }
-        })
+        admitted.unwrap_or(Ok(())).map_err(|exceeded| self.refuse_rate(tenant, exceeded))
+    }
+
+    /// Fails if the tenant exceeds its `ingestion_rate` for a share of a split request with this newest sample.
+    pub fn admit_share(&self, tenant: &TenantId, newest_ms: TimestampMs) -> Result<(), LimitError> {
+        let admitted = self
+            .with_buckets(tenant, |buckets, rates, now| buckets.admit_share(tenant, rates, self.age(newest_ms), now));
+        admitted.unwrap_or(Ok(())).map_err(|exceeded| self.refuse_rate(tenant, exceeded))
+    }
+
+    /// Counts the samples that such a share has stored.
+    pub fn count_share(&self, tenant: &TenantId, newest_ms: TimestampMs, samples: usize) {
+        self.with_buckets(tenant, |buckets, rates, now| {
+            buckets.add_share(tenant, rates, samples as u64, self.age(newest_ms), now);
+        });
+    }
+
+    fn age(&self, ts: TimestampMs) -> Duration {
+        Duration::from_millis(self.clock.now_ms().saturating_sub(ts).max(0) as u64)
+    }
+
+    fn refuse_rate(&self, tenant: &TenantId, exceeded: Exceeded) -> LimitError {
+        let Exceeded { key, rate, used, is_unconfirmed } = exceeded;
+        let per_second = rate.per_second;
+        let burst = rate.burst;
+        let detail = format!("it allows {per_second} per second and a burst of {burst}, of which {used:.0} are used");
+        LimitError { is_unconfirmed, ..self.refuse(tenant, key, detail, Some(exceeded.wait())) }
     }
 
     /// Counts the samples that a write request has stored.

@@ -10,6 +10,7 @@ mod body;
 mod connections;
 mod cross_origin;
 mod error;
+mod fallback_samples;
 mod federate;
 mod flight_login;
 mod foreign_host;

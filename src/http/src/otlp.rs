@@ -15,7 +15,7 @@ use super::authorization::Authorized;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
 use super::push_client::PushClient;
-use super::write::{RateCharge, Sender};
+use super::write::{LabelSplit, RateCharge, Sender};
 use crate::HttpState;
 
 const PROTOBUF: &str = "application/x-protobuf";
@@ -34,7 +34,7 @@ pub(crate) async fn export(
     }
     let (head, body) = request.into_parts();
     let sender = match authorized.tenant() {
-        Ok(tenant) => Sender::new(&state.app, tenant, head),
+        Ok(tenant) => Sender::new(&state.app, tenant, authorized.into_caller(), head),
         Err(error) => return Rejection::Tenant(error).respond(format_of(&head.headers)),
     };
     if let Err(error) = client.check_push(senders, OTLP_RECEIVER) {
@@ -86,7 +86,7 @@ enum Rejection {
 
 /// Stores an export. All checks that do not need the body run before it is read.
 async fn store(
-    HttpState { app, bodies, .. }: &HttpState,
+    HttpState { app, bodies, fallback_samples, .. }: &HttpState,
     sender: &Arc<Sender>,
     body: Body,
 ) -> Result<Response, Rejection> {
@@ -97,15 +97,23 @@ async fn store(
 
     let admission =
         Admission::in_turn(&app.receiver, tenant, about, app.otlp_settings(tenant)).await.map_err(Rejection::Export)?;
-    app.node.limits().admit_write(tenant).map_err(|error| Rejection::Tenant(error.into()))?;
-    let mut admission = admission.with_rules(app.tenant_rules(tenant)).with_refusal_observer(sender.observer());
+    // The shares of a split request are admitted and charged one by one.
+    let split = LabelSplit::of_sender(sender, fallback_samples);
+    let is_whole = split.is_none();
+    if is_whole {
+        app.node.limits().admit_write(tenant).map_err(|error| Rejection::Tenant(error.into()))?;
+    }
+    let admission = admission.with_rules(app.tenant_rules(tenant)).with_split(split);
+    let mut admission = admission.with_refusal_observer(sender.observer(tenant.clone()));
     let format = admission.format();
 
     let body = admission.upload(bodies.read(body, app.receiver.body_bytes_max())).await;
     let body = body.map_err(Rejection::Export)?.map_err(Rejection::Body)?;
-    let charge = RateCharge::new(&app.node, tenant, admission.submitted());
+    let charge = is_whole.then(|| RateCharge::new(&app.node, tenant, admission.submitted()));
     let written = admission.with_memory(body.memory()).write(body.bytes.clone()).await;
-    charge.finish(stored_samples(&written));
+    if let Some(charge) = charge {
+        charge.finish(stored_samples(&written));
+    }
     let partial_success = match written {
         Ok(_) => None,
         Err(ref error @ ExportError::Untranslated { refused, is_failure: false, .. }) => {

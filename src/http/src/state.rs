@@ -7,6 +7,7 @@ use pharos_node::App;
 use pharos_query::engine::RequestGate;
 
 use super::body::{BodyMemory, BodyReader};
+use super::fallback_samples::FallbackSamples;
 use super::manual::Manual;
 use super::metrics::HttpMetrics;
 use super::refusals::Refusals;
@@ -21,6 +22,7 @@ pub struct HttpState {
     pub(super) manual: &'static Manual,
     pub(super) refusals: Arc<Refusals>,
     pub(super) refused_pushes: Arc<RefusedPushes>,
+    pub(super) fallback_samples: FallbackSamples,
     /// Whether all listeners are on loopback.
     pub(super) is_loopback_only: bool,
 }
@@ -38,6 +40,7 @@ impl HttpState {
             metrics: Arc::new(HttpMetrics::register(&app.registry)?),
             refusals: Arc::new(Refusals::register(&app.registry)?),
             refused_pushes: Arc::new(RefusedPushes::register(&app.registry)?),
+            fallback_samples: FallbackSamples::register(&app.registry)?,
             manual,
             is_loopback_only,
             app,

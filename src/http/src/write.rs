@@ -1,5 +1,6 @@
 //! The remote-write receiver, at `/api/v1/write` and `/api/v1/push`.
 
+mod label_split;
 mod rate_charge;
 mod sender;
 
@@ -12,10 +13,10 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::receive::{WriteError, WriteSummary};
 use pharos_ingest::remote_write::{Admission, RequestHeaders, Version};
 use pharos_model::TenantId;
-use pharos_node::App;
 use pharos_node::flags::{REMOTE_WRITE_RECEIVER, Senders};
 use pharos_remote_write::manager::CLUSTER_HEADER;
 
+pub(super) use self::label_split::LabelSplit;
 pub(super) use self::rate_charge::RateCharge;
 pub(super) use self::sender::Sender;
 use super::authorization::Authorized;
@@ -40,7 +41,7 @@ pub(crate) async fn remote_write(
     }
     let (head, body) = request.into_parts();
     let sender = match authorized.tenant() {
-        Ok(tenant) => Sender::new(&state.app, tenant, head),
+        Ok(tenant) => Sender::new(&state.app, tenant, authorized.into_caller(), head),
         Err(error) => return error.into_response(),
     };
     if let Err(error) = client.check_push(senders, REMOTE_WRITE_RECEIVER) {
@@ -103,20 +104,24 @@ async fn write(
     sender: &Arc<Sender>,
     body: Body,
 ) -> (Option<Version>, Result<WriteSummary, WriteRejection>) {
-    match admit(&state.app, sender).await {
-        Ok(admission) => {
-            let charge = RateCharge::new(&state.app.node, &sender.tenant, admission.submitted());
+    match admit(state, sender).await {
+        Ok((admission, charge)) => {
             let version = admission.version();
             let written = receive(state, admission, body).await;
-            charge.finish(stored(&written).map(|stored| stored.samples));
+            if let Some(charge) = charge {
+                charge.finish(stored(&written).map(|stored| stored.samples));
+            }
             (Some(version), written)
         }
         Err(rejection) => (None, Err(rejection)),
     }
 }
 
-/// Runs all checks that do not need the body, before it is read.
-async fn admit(app: &App, sender: &Arc<Sender>) -> Result<Admission, WriteRejection> {
+/// Runs all checks that do not need the body, before it is read. The shares of a split request are charged one by one.
+async fn admit<'a>(
+    HttpState { app, fallback_samples, .. }: &'a HttpState,
+    sender: &'a Arc<Sender>,
+) -> Result<(Admission, Option<RateCharge<'a>>), WriteRejection> {
     let tenant = &sender.tenant;
     let headers = &sender.request.headers;
     // Only the default tenant is sent by remote write, so a cluster may write to itself under another tenant without a
@@ -130,8 +135,15 @@ async fn admit(app: &App, sender: &Arc<Sender>) -> Result<Admission, WriteReject
     let about =
         RequestHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
     let admission = Admission::in_turn(&app.receiver, tenant, about).await.map_err(WriteRejection::Write)?;
+    let admission =
+        admission.with_rules(app.tenant_rules(tenant)).with_refusal_observer(sender.observer(tenant.clone()));
+    if let Some(split) = LabelSplit::of_sender(sender, fallback_samples) {
+        return Ok((admission.with_split(Some(split)), None));
+    }
+
     app.node.limits().admit_write(tenant).map_err(|error| WriteRejection::Tenant(error.into()))?;
-    Ok(admission.with_rules(app.tenant_rules(tenant)).with_refusal_observer(sender.observer()))
+    let charge = RateCharge::new(&app.node, tenant, admission.submitted());
+    Ok((admission, Some(charge)))
 }
 
 async fn receive(

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use pharos_append::RejectReason;
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
-use super::{Receiver, RequestPermit};
+use super::{Receiver, RequestPermit, Target, Writing};
 use crate::ha::Verdict;
 use crate::receive::deduplicate::{HaPart, Pass};
 use crate::receive::response::Total;
@@ -17,72 +17,66 @@ use crate::receive::{Decode, Decoded, HaRules, RequestMemory, Scratch, WriteErro
 const AWAITED_DELTA_AGE_MAX_MS: i64 = 15 * 60_000;
 
 impl Receiver {
-    /// Decodes the next part of a request without the duplicates of HA pairs, which are counted in `total`. The
-    /// samples that continue the series of another server are stored right away, because they have to come first.
-    pub(super) async fn decode_ha<D: Decode + Send + 'static>(
+    /// Stores the next part of a request without the duplicates of HA pairs. The samples that continue the series of
+    /// another server have to come first. The elections are those of the request's tenant, even if it is split.
+    pub(super) async fn store_ha_part<D: Decode + Send + 'static>(
         self: &Arc<Self>,
-        permit: &RequestPermit,
+        writing: &mut Writing<'_>,
         rules: &Arc<HaRules>,
         request: D,
-        memory: RequestMemory,
-        ts_max: TimestampMs,
-        total: &mut Total,
-    ) -> Result<(D, Result<Decoded, WriteError>, Scratch), WriteError> {
-        let (request, mut part) =
-            self.next_ha_part(&permit.tenant, rules, request, memory.clone(), ts_max, total).await?;
+    ) -> Result<D, WriteError> {
+        let permit = writing.permit;
+        let tenant = &permit.destination.tenant;
+        let (request, mut part) = self
+            .next_ha_part(tenant, rules, request, writing.memory.clone(), writing.ts_max, &mut writing.total)
+            .await?;
         note_standbys(permit, rules, &part, self.clock.now_ms());
 
         if part.has_standby_deltas() {
-            part.pass = Pass::StandbyDeltas;
-            let (decoded, scratch);
-            (part, decoded, scratch) = self.decode(permit, part, memory.clone(), ts_max).await?;
-            let decoded = decoded?;
-            if self.has_waiting_deltas(permit, decoded, scratch, total).await? {
-                total.retry.get_or_insert(WriteError::AwaitsDelta);
-                report_waiting_deltas(&permit.tenant, rules, &mut part).await;
+            part = self.store_pass(writing, part, Pass::StandbyDeltas).await?;
+            if std::mem::take(&mut writing.total.has_waiting_deltas) {
+                writing.total.retry.get_or_insert(WriteError::AwaitsDelta);
+                report_waiting_deltas(tenant, rules, &mut part).await;
             }
         }
-
         if part.has_continuations() {
-            part.pass = Pass::Continuations;
-            let (decoded, scratch);
-            (part, decoded, scratch) = self.decode(permit, part, memory.clone(), ts_max).await?;
-            let mut decoded = decoded?;
-            decoded.batch.in_order_only = true;
-            permit.submitted.add(decoded.samples - decoded.rejections.samples);
-            total.add(self.store(permit, decoded, scratch).await)?;
+            part = self.store_pass(writing, part, Pass::Continuations).await?;
         }
 
-        part.pass = Pass::Rest;
-        let (part, decoded, scratch) = self.decode(permit, part, memory, ts_max).await?;
-        self.metrics.deduplicated.inc_by((part.dropped.floats + part.dropped.histograms) as u64);
-        total.add_deduplicated(part.dropped);
-        Ok((request, decoded, scratch))
+        let dropped = self.store_pass(writing, part, Pass::Rest).await?.dropped;
+        self.metrics.deduplicated.inc_by((dropped.floats + dropped.histograms) as u64);
+        writing.total.add_deduplicated(dropped);
+        Ok(request)
     }
 
-    /// Asks the store about the deltas of standbys, and returns whether the copy of one has yet to be counted.
-    async fn has_waiting_deltas(
+    async fn store_pass(
         self: &Arc<Self>,
-        permit: &RequestPermit,
+        writing: &mut Writing<'_>,
+        mut part: HaPart,
+        pass: Pass,
+    ) -> Result<HaPart, WriteError> {
+        part.pass = pass;
+        self.store_part(writing, part, pass).await
+    }
+
+    /// Asks the store about the deltas of standbys, and fails if the copy of one has yet to be counted.
+    pub(super) async fn check_standby_deltas(
+        self: &Arc<Self>,
+        target: Target<'_>,
         decoded: Decoded,
         scratch: Scratch,
-        total: &mut Total,
-    ) -> Result<bool, WriteError> {
+    ) -> Result<WriteSummary, WriteError> {
         let oldest_ms = self.clock.now_ms() - AWAITED_DELTA_AGE_MAX_MS;
         let may_wait = decoded.batch.timestamps().any(|ts| ts >= oldest_ms);
-        let (summary, rejections) = self.append(permit, decoded, scratch).await?;
+        let (summary, rejections) = self.append(target, decoded, scratch).await?;
         let awaited = rejections.count(RejectReason::AwaitedDelta.reason());
         if may_wait && awaited > 0 {
-            return Ok(true);
+            return Err(WriteError::AwaitsDelta);
         }
 
         self.metrics.expired_deltas.inc_by(awaited as u64);
         self.metrics.deduplicated.inc_by(summary.duplicates as u64);
-        let samples = rejections.samples;
-        let histograms = rejections.histograms;
-        let summary = WriteSummary { samples, histograms, ..WriteSummary::default() };
-        total.add(self.write_result(permit, summary, rejections))?;
-        Ok(false)
+        self.only_rejections(target.destination, rejections)
     }
 
     /// Takes the next part of a request, and decides about its senders. If one has to retry, the others are still stored.
@@ -135,7 +129,7 @@ impl Receiver {
 
 /// Counts the current samples of standbys as progress of their source, so that a failover does not make it late.
 fn note_standbys(permit: &RequestPermit, rules: &HaRules, part: &HaPart, now_ms: TimestampMs) {
-    let sources = permit.rules.sources.as_ref();
+    let sources = permit.destination.rules.sources.as_ref();
     let Some(sources) = sources.filter(|it| it.settings.label == rules.settings.cluster_label) else { return };
 
     let senders = part.survey.senders.iter().zip(&part.verdicts);

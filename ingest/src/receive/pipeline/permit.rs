@@ -14,7 +14,7 @@ use crate::receive::delays::{DelaysByTenant, PushDelay, WAIT_NOTED_FROM};
 use crate::receive::in_flight::Place;
 use crate::receive::response::Total;
 use crate::receive::{
-    Decode, RefusalCost, RefusalObserver, RefusedSamples, RequestMemory, SubmittedSamples, TenantRules, WriteError,
+    Decode, Destination, RefusalCost, RefusedSamples, RequestMemory, SubmittedSamples, TenantSplit, WriteError,
 };
 
 /// An upload that takes longer gives up its place among the requests in flight until its body has arrived.
@@ -33,9 +33,12 @@ impl Receiver {
             receiver: self.clone(),
             memory: RequestMemory::default(),
             submitted: SubmittedSamples::default(),
-            rules: TenantRules::default(),
-            refusals: RefusalObserver::default(),
-            tenant: tenant.clone(),
+            destination: Destination {
+                tenant: tenant.clone(),
+                rules: Default::default(),
+                refusals: Default::default(),
+            },
+            split: None,
             cost,
             admitted: Instant::now(),
             place: Some(place),
@@ -77,9 +80,9 @@ pub(crate) struct RequestPermit {
     receiver: Arc<Receiver>,
     pub(crate) memory: RequestMemory,
     pub(crate) submitted: SubmittedSamples,
-    pub(crate) rules: TenantRules,
-    pub(crate) refusals: RefusalObserver,
-    pub(crate) tenant: TenantId,
+    pub(crate) destination: Destination,
+    /// With it, `destination` gets only the series that go to no other tenant.
+    pub(crate) split: Option<Arc<dyn TenantSplit>>,
     cost: RefusalCost,
     admitted: Instant,
     /// `None` during a slow upload.
@@ -100,14 +103,13 @@ impl RequestPermit {
 
         drop(self.place.take());
         let body = body.await;
-        self.place = Some(self.receiver.place(&self.tenant, self.cost).await?);
+        self.place = Some(self.receiver.place(&self.destination.tenant, self.cost).await?);
         Ok(body)
     }
 
     /// Counts samples that were rejected permanently, and tells the observer.
     pub(crate) fn report_refused(&self, reason: &'static str, refused: RefusedSamples) {
-        self.receiver.metrics.refused.with_label_values(&[reason]).inc_by(refused.count as u64);
-        self.refusals.notify(reason, refused);
+        self.receiver.report_refused(&self.destination, reason, refused);
     }
 
     /// Stores a request part by part, and returns it together with the totals for its samples. An error applies to the
@@ -123,7 +125,7 @@ impl RequestPermit {
     pub(crate) fn record_failure(&self, error: &WriteError) {
         self.receiver.count_refused(error);
         if matches!(error, WriteError::NoMemory | WriteError::Append(AppendError::Overloaded { .. })) {
-            self.receiver.note_refusal(&self.tenant, self.admitted.elapsed());
+            self.receiver.note_refusal(&self.destination.tenant, self.admitted.elapsed());
         }
     }
 }

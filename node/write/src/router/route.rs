@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_append::AppendError;
+use pharos_cluster::leader_router::Outbox;
 use pharos_cluster::meta::{LayoutChange, MetaError, Registration};
 use pharos_model::causes::with_causes;
 use pharos_model::{Layouts, TenantId};
@@ -24,6 +25,8 @@ const ERA_PAUSE: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(super) struct Route {
     pub routing: Arc<TenantRouting>,
+    /// The outbox that the batch shares with others.
+    pub outbox: Option<Arc<Outbox>>,
     /// Set once a fence has refused a part of the batch.
     refusal: Mutex<Option<Refusal>>,
 }
@@ -56,7 +59,7 @@ impl WriteRouter {
             Box::pin(self.register(tenant)).await.map_err(|error| no_layout(tenant, &error))?;
             routing = self.known_routing(tenant);
         }
-        Ok(Route { routing: routing.ok_or_else(|| deleted(tenant))?, refusal: Mutex::default() })
+        Ok(Route { routing: routing.ok_or_else(|| deleted(tenant))?, outbox: None, refusal: Mutex::default() })
     }
 
     /// Returns the route that replaces an outdated one.

@@ -3,6 +3,9 @@
 //! Each node keeps a bucket for the whole cluster, and adds what the other nodes report. A limit therefore holds however
 //! unevenly a tenant's connections are spread. Samples are added after they are stored, so a request is refused before
 //! its body is read, and no request is too large for its bucket.
+//!
+//! A tenant's share of a split request cannot be retried alone, so its refusal loses samples. Old samples therefore
+//! have a bucket of their own, which holds what the rate would have allowed during an outage.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -15,6 +18,11 @@ use serde::{Deserialize, Serialize};
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of tenants with buckets that have not drained. Further tenants are not limited.
 const TENANTS_MAX: usize = 100_000;
+/// A share whose samples are all older is a backlog. The end of a backlog is younger, and arrives just as fast, so the
+/// burst of shares grows by the rate of this time.
+const BACKLOG_AGE_MIN: Duration = Duration::from_secs(30);
+/// The time of the rate that backlogs may use at once. A Prometheus keeps less for its remote write.
+const BACKLOG_MAX: Duration = Duration::from_secs(6 * 3600);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rate {
@@ -41,6 +49,13 @@ pub(super) struct Usage {
     pub samples: u64,
     /// The samples of failed or canceled requests, which may have been stored.
     pub unconfirmed: u64,
+    /// The samples of backlogs, which `samples` does not include.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub backlog: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// What a node has accepted since its last report, by tenant.
@@ -69,6 +84,8 @@ struct Bucket {
     samples: f64,
     /// Like `samples`, but including the unconfirmed ones.
     submitted: f64,
+    /// Like `samples`, but including those of backlogs.
+    with_backlog: f64,
     /// The monotonic time up to which the bucket has leaked.
     at: Duration,
     unreported: Usage,
@@ -80,6 +97,7 @@ impl Bucket {
         let leak = |used: f64, rate: Option<Rate>| rate.map_or(0.0, |rate| (used - rate.per_second * seconds).max(0.0));
         (self.requests, self.samples) = (leak(self.requests, rates.requests), leak(self.samples, rates.samples));
         self.submitted = leak(self.submitted, rates.samples);
+        self.with_backlog = leak(self.with_backlog, rates.samples);
         self.at = self.at.max(now);
     }
 
@@ -87,6 +105,7 @@ impl Bucket {
         self.requests += usage.requests as f64;
         self.samples += usage.samples as f64;
         self.submitted += usage.samples as f64 + usage.unconfirmed as f64;
+        self.with_backlog += usage.samples as f64 + usage.backlog as f64;
     }
 }
 
@@ -111,6 +130,34 @@ impl Buckets {
         bucket.requests += 1.0;
         bucket.unreported.requests += 1;
         Ok(())
+    }
+
+    /// Fails if the tenant's bucket for such a share of a split request is full.
+    pub(super) fn admit_share(
+        &mut self,
+        tenant: &TenantId,
+        rates: Rates,
+        age: Duration,
+        now: Duration,
+    ) -> Result<(), Exceeded> {
+        let Some((rate, bucket)) = rates.samples.zip(self.current(tenant, rates, now)) else { return Ok(()) };
+        let (used, time) =
+            if age >= BACKLOG_AGE_MIN { (bucket.with_backlog, BACKLOG_MAX) } else { (bucket.samples, BACKLOG_AGE_MIN) };
+        let rate = Rate { burst: rate.burst + rate.per_second * time.as_secs_f64(), ..rate };
+        if used + 1.0 > rate.burst {
+            return Err(Exceeded { key: "ingestion_rate", rate, used, is_unconfirmed: false });
+        }
+        Ok(())
+    }
+
+    /// Counts the samples that this node has stored of such a share.
+    pub(super) fn add_share(&mut self, tenant: &TenantId, rates: Rates, samples: u64, age: Duration, now: Duration) {
+        if age < BACKLOG_AGE_MIN {
+            self.add_samples(tenant, rates, samples, now);
+        } else if let Some(bucket) = self.current(tenant, rates, now) {
+            bucket.add(Usage { backlog: samples, ..Usage::default() });
+            bucket.unreported.backlog += samples;
+        }
     }
 
     /// Counts samples that this node has stored.
@@ -144,7 +191,7 @@ impl Buckets {
                 report.insert(tenant.to_string(), std::mem::take(&mut bucket.unreported));
             }
             bucket.leak(rates_of(tenant), now);
-            bucket.requests > 0.0 || bucket.submitted > 0.0
+            bucket.requests > 0.0 || bucket.submitted > 0.0 || bucket.with_backlog > 0.0
         });
         report
     }
@@ -206,6 +253,28 @@ mod tests {
             let (accepted, _) = simulate(intervals_ms);
             assert!((950_000..1_050_000).contains(&accepted), "{accepted} samples at {intervals_ms:?}");
         }
+    }
+
+    /// Offers the samples of each of the last `seconds` at once, oldest first. Returns how many shares are refused.
+    fn refused_of_backlog(seconds: u64, per_second: u64) -> usize {
+        let tenant = TenantId::anonymous();
+        let rates = Rates { samples: Some(Rate::new(100.0, 0.0)), requests: None };
+        let mut buckets = Buckets::default();
+        let mut refused = 0;
+        for age in (0..seconds).rev().map(Duration::from_secs) {
+            match buckets.admit_share(&tenant, rates, age, Duration::ZERO) {
+                Ok(()) => buckets.add_share(&tenant, rates, per_second, age, Duration::ZERO),
+                Err(_) => refused += 1,
+            }
+        }
+        refused
+    }
+
+    #[test]
+    fn a_backlog_within_the_rate_passes_but_old_timestamps_do_not_lift_the_limit() {
+        assert_eq!([10, 600, 5 * 3600].map(|seconds| refused_of_backlog(seconds, 100)), [0; 3]);
+        assert_eq!(refused_of_backlog(20, 1000), 16);
+        assert!(refused_of_backlog(3600, 1000) > 1000);
     }
 
     #[test]

@@ -48,6 +48,10 @@ impl Authorized {
         }
     }
 
+    pub(crate) fn into_caller(self) -> Option<Arc<Identity>> {
+        if let Basis::Grant(identity, _) = self.0 { Some(identity) } else { None }
+    }
+
     /// Returns the tenant of a request to a route that serves one tenant at a time.
     pub(crate) fn tenant(&self) -> Result<TenantId, ApiError> {
         match &self.0 {

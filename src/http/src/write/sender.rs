@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use http::request::Parts;
+use pharos_auth::Identity;
 use pharos_ingest::receive::{RefusalObserver, RefusedSamples, WriteError};
 use pharos_model::TenantId;
 use pharos_node::App;
@@ -20,21 +21,23 @@ const RETRY_LATER: &str = "retry_later";
 
 /// The tenant and the head of a push.
 pub(crate) struct Sender {
-    app: Arc<App>,
+    pub app: Arc<App>,
     pub tenant: TenantId,
+    /// `None` unless a policy is enforced.
+    pub identity: Option<Arc<Identity>>,
     pub request: Parts,
 }
 
 impl Sender {
-    pub(crate) fn new(app: &Arc<App>, tenant: TenantId, request: Parts) -> Arc<Self> {
-        Arc::new(Self { app: app.clone(), tenant, request })
+    pub(crate) fn new(app: &Arc<App>, tenant: TenantId, identity: Option<Arc<Identity>>, request: Parts) -> Arc<Self> {
+        Arc::new(Self { app: app.clone(), tenant, identity, request })
     }
 
-    /// Returns the observer of the samples that are refused one by one.
-    pub(crate) fn observer(self: &Arc<Self>) -> RefusalObserver {
+    /// Returns the observer of the samples of a tenant that are refused one by one.
+    pub(crate) fn observer(self: &Arc<Self>, tenant: TenantId) -> RefusalObserver {
         let sender = self.clone();
         RefusalObserver::new(move |reason, RefusedSamples { count, message, series }| {
-            sender.record(reason, Example { samples: Some(count), series, message, client: sender.client() });
+            sender.record(&tenant, reason, Example { samples: Some(count), series, message, client: sender.client() });
         })
     }
 
@@ -74,11 +77,15 @@ impl Sender {
     }
 
     fn record_whole(&self, reason: &'static str, message: String) {
-        self.record(reason, Example { samples: None, series: String::new(), message, client: self.client() });
+        self.record(
+            &self.tenant,
+            reason,
+            Example { samples: None, series: String::new(), message, client: self.client() },
+        );
     }
 
-    fn record(&self, reason: &'static str, example: Example) {
-        self.app.node.usage().record_refusal(&self.tenant, Refusal { reason, example });
+    fn record(&self, tenant: &TenantId, reason: &'static str, example: Example) {
+        self.app.node.usage().record_refusal(tenant, Refusal { reason, example });
     }
 
     fn client(&self) -> Client {

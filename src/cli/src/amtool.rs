@@ -41,7 +41,7 @@ pub(crate) struct Caller {
     name: &'static str,
     /// Exit code for invalid arguments.
     usage: u8,
-    /// Whether the command also follows the conventions of `pharos`: its default URL, and the verb `list`.
+    /// Whether the command also follows the conventions of `pharos`: its default URL, its tenants, and the verb `list`.
     is_pharos: bool,
 }
 
@@ -75,10 +75,10 @@ pub(crate) fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
         Err(error) => return report_usage(&error, caller.name, caller.usage),
     };
 
-    dispatch(&matches).unwrap_or_else(|error| fail(&error))
+    dispatch(&matches, caller).unwrap_or_else(|error| fail(&error))
 }
 
-fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+fn dispatch(matches: &ArgMatches, caller: Caller) -> anyhow::Result<ExitCode> {
     let (name, matches) = matches.subcommand().expect("clap requires one of the subcommands");
     match (name, matches.subcommand()) {
         ("check-config", _) => return check::run(matches),
@@ -87,8 +87,11 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         _ => {}
     }
 
-    let session = Session::new(matches)?;
+    let mut session = Session::new(matches)?;
     wait_for(matches, async {
+        if caller.is_pharos || matches.contains_id("tenant") {
+            session.api.follow_tenant().await?;
+        }
         session.compare_versions().await;
         match name {
             "alert" => alert::run(&session, matches).await,

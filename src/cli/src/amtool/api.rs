@@ -1,9 +1,12 @@
 //! A client for the Alertmanager's API v2.
 
+use anyhow::Context as _;
 use bytes::Bytes;
 use clap::ArgMatches;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use pharos_alertmanager::api::GettableSilence;
+use pharos_http::TENANT_HEADER;
+use pharos_model::tenant::ANONYMOUS;
 use pharos_node::silences::ImportedSilences;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,10 +15,14 @@ use serde_json::Value;
 use super::super::client::{self, CONFIG_FILE, NoResponse, TOKEN_FILE, Transport};
 use super::model::{Alert, KnownSilence, PostableAlert, Status};
 
+/// The Alertmanagers of tenants are below this path.
+const OF_TENANTS: &str = "/mimir/alertmanager";
+
 #[derive(Debug)]
 pub(super) struct Api {
     base: String,
     http: Transport,
+    tenant: Option<HeaderValue>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -42,12 +49,38 @@ impl ApiError {
 impl Api {
     /// Creates a client for the Alertmanager at `url`, with the HTTP settings of `--http.config.file`.
     pub(super) fn new(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
-        let base = format!("{}/api/v2", client::base(url));
+        let base = client::base(url);
         let has_user = reqwest::Url::parse(&base).is_ok_and(|url| !url.username().is_empty());
         if has_user && let Some(flag) = [CONFIG_FILE, TOKEN_FILE].into_iter().find(|flag| matches.contains_id(flag)) {
             anyhow::bail!("basic authentication and {flag} are mutually exclusive");
         }
-        Ok(Self { base, http: Transport::new(matches)? })
+        let tenant = matches.get_one::<String>("tenant").map(|tenant| HeaderValue::from_str(tenant));
+        Ok(Self { base, http: Transport::new(matches)?, tenant: tenant.transpose().context("--tenant")? })
+    }
+
+    /// Turns to the Alertmanagers of tenants if `--tenant` or the credentials may select one. The server then chooses the
+    /// tenant, as it does for other commands.
+    pub(super) async fn follow_tenant(&mut self) -> anyhow::Result<()> {
+        if self.base.ends_with(OF_TENANTS) {
+            return Ok(());
+        }
+
+        let response = self.request(Method::GET, "api/v1/status/identity", None::<&()>).await;
+        let status = response.and_then(|(url, text)| read::<Value>(url, &text));
+        let names_tenant = self.tenant.as_ref().is_some_and(|tenant| *tenant != ANONYMOUS);
+        let status = match status {
+            Ok(status) => status,
+            Err(error) if names_tenant => return Err(error.into()),
+            // Any other Alertmanager lacks this route.
+            Err(_) => return Ok(()),
+        };
+
+        let has_tenants = status["data"]["mimirApi"] == true;
+        anyhow::ensure!(has_tenants || !names_tenant, "--tenant needs a node with --web.enable-mimir-api");
+        if has_tenants && (names_tenant || status["data"]["identity"].is_object()) {
+            self.base.push_str(OF_TENANTS);
+        }
+        Ok(())
     }
 
     pub(super) async fn alerts(&self, query: &[(&str, &str)]) -> Result<Vec<Alert>, ApiError> {
@@ -100,8 +133,18 @@ impl Api {
         read(url, &text)
     }
 
-    /// Sends a request. Returns the URL without credentials, and the response body.
+    /// Sends a request for a path below `/api/v2`.
     async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&(impl Serialize + ?Sized)>,
+    ) -> Result<(String, String), ApiError> {
+        self.request(method, &format!("api/v2/{path}"), body).await
+    }
+
+    /// Sends a request. Returns the URL without credentials, and the response body.
+    async fn request(
         &self,
         method: Method,
         path: &str,
@@ -112,6 +155,9 @@ impl Api {
 
         let mut headers = HeaderMap::new();
         headers.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
+        if let Some(tenant) = &self.tenant {
+            headers.insert(TENANT_HEADER, tenant.clone());
+        }
         let body = match body {
             Some(body) => {
                 headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));

@@ -46,6 +46,7 @@ pub(super) fn flags() -> Vec<Arg> {
             .default_value("2006-01-02 15:04:05 MST")
             .help("Format of times, as a Go layout for the reference time 2006-01-02 15:04:05"),
         text(TIMEOUT, "DURATION").default_value("30s").help("Timeout for the whole command"),
+        text("tenant", "ID").help("Tenant whose Alertmanager is meant, if the credentials do not select it"),
         token_file,
         config_file,
         // Enabled unless a configuration file disables it.

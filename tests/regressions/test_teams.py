@@ -1,0 +1,61 @@
+"""The tools around a cluster know its tenants, and who has changed what."""
+
+import hashlib
+import json
+from urllib.parse import urlsplit
+
+import pytest
+from alerts import Receiver, config, serving
+from samples import ADMIN, ONE_PARTITION, output, push_document, run, url
+from servers import Server, eventually
+from test_expiry import token
+from test_mimir import LOOSE
+
+ALL_ROLES = ["read", "write", "admin"]
+GRANTS = {
+    "admin": [{"roles": ["operator"]}, {"roles": ALL_ROLES, "tenants": ["*"]}],
+    "ann": [{"roles": ALL_ROLES, "tenants": ["team-a"]}],
+}
+
+
+def ask(node: Server, name: str, method: str, path: str, body: object = None) -> tuple[int, bytes]:
+    headers = {"Authorization": f"Bearer {token(name)}", "Content-Type": "application/json"}
+    return node.ask(method, path, b"" if body is None else json.dumps(body).encode(), headers)
+
+
+@pytest.fixture
+def hook():
+    with serving(Receiver()) as receiver:
+        yield receiver
+
+
+@pytest.fixture
+def node(group, pharos, hook):
+    """A node with enforced roles, on which `team-a` has an Alertmanager."""
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, "--web.enable-mimir-api").ready()
+    push_document(server, "limits.yml", json.dumps({"default": LOOSE}))
+    identities = []
+    for name, grants in GRANTS.items():
+        (server.folder / name).write_text(token(name))
+        identities.append({"name": name, "token_sha256": hashlib.sha256(token(name).encode()).hexdigest(), "grants": grants})
+    push_document(server, "auth.yml", json.dumps({"identities": identities}))
+    eventually("roles are enforced", lambda: server.ask("GET", "/api/v1/labels")[0] == 401, 30)
+
+    upload = {"alertmanager_config": config("webhook", {"url": hook.url})}
+    eventually("the team has an Alertmanager", lambda: ask(server, "ann", "POST", "/mimir/api/v1/alerts", upload)[0] == 201, 30)
+    return server
+
+
+def flags(node: Server, name: str) -> list[str]:
+    return [f"--url={url(node)}", f"--token-file={node.folder / name}"]
+
+
+def test_commands_reach_the_alertmanager_of_a_team(pharos, node):
+    """Release 0.3.0 refused the team's token with 403, and had no `--tenant`."""
+    silence = output(pharos, "silence", "add", "job=db", "--comment=disks", *flags(node, "ann")).strip()
+    output(pharos, "alert", "add", "Posted", "--tenant=team-a", *flags(node, "admin"))
+
+    assert "Posted" in output(pharos, "alert", "query", *flags(node, "ann"))
+    assert silence in output(pharos, "silence", "query", "--tenant=team-a", *flags(node, "admin"))
+    assert silence not in output(pharos, "silence", "query", "--tenant=team-b", *flags(node, "admin"))
+    assert "403" in run(pharos, "silence", "query", "--tenant=team-b", *flags(node, "ann")).stderr

@@ -10,7 +10,7 @@ MANUAL = Path(__file__).parents[2] / "docs/manual/http-api.md"
 ALIASES = {"/api/v1/": ["/prometheus/api/v1/", "/mimir/prometheus/api/v1/"], "/api/v2/": ["/mimir/alertmanager/api/v2/"]}
 # What anybody may use on a node with an operator token and no auth.yml. A new route counts as an admin route until it is listed here.
 OPEN = [
-    r"GET /[a-z-]*|GET /(assets/.*|favicon\..*|distributor/ha_tracker)|GET (/pushgateway)?/-/(healthy|ready)",
+    r"GET /[a-z-]*|GET /(assets/.*|favicon\..*|tenant/.*|distributor/ha_tracker)|GET (/pushgateway)?/-/(healthy|ready)",
     r"POST /(arrow\.flight.*|otlp/v1/metrics|mimir/api/v1/push)|.* /pushgateway(/api/v1)?/metrics.*",
     r".* /api/v1/(query|query_range|query_exemplars|explain|sql|read|format_query|parse_query|labels|label/.*|series|cardinality/.*)",
     r".* /api/v1/(write|push|otlp/v1/metrics|import|rules/backtest|status/usage|cluster/join)",

@@ -59,3 +59,21 @@ def test_commands_reach_the_alertmanager_of_a_team(pharos, node):
     assert silence in output(pharos, "silence", "query", "--tenant=team-a", *flags(node, "admin"))
     assert silence not in output(pharos, "silence", "query", "--tenant=team-b", *flags(node, "admin"))
     assert "403" in run(pharos, "silence", "query", "--tenant=team-b", *flags(node, "ann")).stderr
+
+
+def test_the_links_of_a_team_carry_its_tenant(node, hook):
+    """In release 0.3.0, they opened the tenant that the browser had used last."""
+    rule = {"alert": "A", "expr": "vector(1)", "annotations": {"rules": "{{ $externalURL }}/rules"}}
+    assert ask(node, "ann", "POST", "/mimir/prometheus/config/v1/rules/n", {"name": "g", "interval": "1s", "rules": [rule]})[0] == 202
+    alert = hook.wait_until_notified("A", "firing")
+
+    def follow(link: str) -> tuple[int, str | None]:
+        parts = urlsplit(link)
+        status, headers, _ = node.exchange("GET", f"{parts.path}?{parts.query}".rstrip("?"), b"", {})
+        return status, {name.lower(): value for name, value in headers.items()}.get("location")
+
+    external = hook.requests[0].json()["externalURL"]
+    assert follow(alert["generatorURL"]) == (302, "/graph?tenant=team-a&g0.expr=vector%281%29&g0.tab=1")
+    assert follow(alert["annotations"]["rules"]) == (302, "/rules?tenant=team-a")
+    assert follow(external) == follow(f"{external}/#/alerts") == (302, "/query?tenant=team-a")
+    assert follow(f"{external}/no-page") == (404, None)

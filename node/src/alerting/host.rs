@@ -86,6 +86,11 @@ impl HostContext {
     }
 }
 
+/// Returns the external URL for the templates and alerts of a tenant. The links below it open the web UI in that tenant.
+pub(super) fn url_of_tenant(external_url: &str, tenant: &str) -> Arc<str> {
+    format!("{external_url}/tenant/{tenant}").into()
+}
+
 impl Host {
     pub(super) fn new(context: Arc<HostContext>, tenant: Option<TenantId>) -> Self {
         Self { context, tenant, applying: Mutex::default(), running: Mutex::default() }
@@ -115,7 +120,7 @@ impl Host {
     ) -> io::Result<()> {
         let _applying = self.applying.lock();
         let node = &self.context.node;
-        let external_url = self.context.external_url.clone();
+        let external_url = self.external_url();
         if let Some(AlertmanagerInstance { alertmanager, loaded_silences, .. }) = self.instance() {
             alertmanager.apply(config, version, senders);
             if let Some((instance, _)) = &mut *self.running.lock() {
@@ -156,13 +161,13 @@ impl Host {
     }
 
     fn settings(&self) -> Settings {
-        let HostContext { node, flags, external_url, sending, .. } = &*self.context;
+        let HostContext { node, flags, sending, .. } = &*self.context;
         Settings {
             options: Options {
                 settle_timeout: flags.settle_timeout,
                 retention_ms: flags.silences.retention_ms,
                 alerts: flags.alerts,
-                external_url: external_url.clone(),
+                external_url: self.external_url(),
             },
             files: node.host.files(),
             metrics: sending.metrics.clone(),
@@ -175,6 +180,11 @@ impl Host {
                 .clone()
                 .map(|tenant| Arc::new(TenantOwner { tenant, rates: node.usage().rates.clone() }) as _),
         }
+    }
+
+    fn external_url(&self) -> Arc<str> {
+        let url = &self.context.external_url;
+        self.tenant.as_ref().map_or_else(|| Arc::clone(url), |tenant| url_of_tenant(url, tenant.as_str()))
     }
 
     fn history(&self) -> Option<HistoryRecorder> {

@@ -8,6 +8,7 @@ use axum::routing::get;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use pharos_auth::Requirement::Nothing;
+use pharos_model::TenantId;
 use pharos_node::App;
 use twox_hash::XxHash3_64;
 
@@ -43,6 +44,7 @@ pub(crate) fn routes() -> RouteTable {
 /// Returns whether a path below the route prefix is a page, a redirect to one, or an asset. They hold no data, and a
 /// browser needs them to show the login form.
 pub(super) fn is_static(path: &str) -> bool {
+    let path = path.strip_prefix("/tenant/").map_or(path, |rest| rest.find('/').map_or("", |at| &rest[at..]));
     matches!(path, "" | "/" | "/graph" | "/alertmanager-discovery" | "/favicon.svg" | "/favicon.ico")
         || PAGES.lines().any(|name| path.strip_prefix('/') == Some(name))
         || path.strip_prefix("/assets/").is_some_and(|name| name == MANUAL_ASSET || find_asset(name).is_some())
@@ -64,6 +66,25 @@ async fn page(State(app): State<Arc<App>>) -> impl IntoResponse {
 /// Redirects `/` and `/graph` to the query page. The query string is preserved so that old links work.
 pub(crate) async fn to_query_page(State(app): State<Arc<App>>, request: Parts) -> Response {
     found(&format!("{}/query{}", app.flags.web_external_prefix, long_query::suffix(&request)))
+}
+
+/// Redirects a tenant's external URL to the query page of that tenant.
+pub(crate) async fn to_start_of_tenant(state: State<Arc<App>>, Path(tenant): Path<String>, request: Parts) -> Response {
+    to_page_of_tenant(state, Path((tenant, "query".to_owned())), request).await
+}
+
+/// Redirects a link below a tenant's external URL to the same page with the parameter `tenant`. Templates build links by
+/// appending to that URL, so only its path can carry the tenant.
+pub(crate) async fn to_page_of_tenant(
+    State(app): State<Arc<App>>,
+    Path((tenant, page)): Path<(String, String)>,
+    request: Parts,
+) -> Response {
+    if TenantId::new(&tenant).is_err() || !(page == "graph" || PAGES.lines().any(|name| name == page)) {
+        return StatusCode::NOT_FOUND.into_response();
+    }
+    let others = long_query::suffix(&request).replacen('?', "&", 1);
+    found(&format!("{}/{page}?tenant={tenant}{others}", app.flags.web_external_prefix))
 }
 
 /// Redirects `/alertmanager-discovery`, which is a separate page in Prometheus, to the notifications page.

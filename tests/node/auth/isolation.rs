@@ -16,7 +16,7 @@ const OF_B: &str = "marker_of_team_b";
 const OF_ANONYMOUS: &str = "marker_of_anonymous";
 
 /// The routes of each role, as patterns of `METHOD PATH`. All others are the operator's.
-const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /favicon[.].*|POST /api/v1/cluster/join|\
+const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /favicon[.].*|POST /api/v1/cluster/join|GET /tenant/.*|\
     GET /(|graph|alertmanager-discovery|query|sql|explore|tsdb-status|usage|tenants|alerts|alert-history|rules|backtest|\
     notifications|silences|runbooks|docs|targets|service-discovery|kubernetes|cluster|active-queries|store|status|config|flags)";
 const ANY_IDENTITY: &str = "GET /version|\
@@ -80,6 +80,7 @@ fn served(send_route: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
         let selector = if route.contains("delete_series") { String::new() } else { format!("&match[]={all}") };
         let path = route.replace("{name}", "__name__").replace("{id}", "1").replace("{*group}", "job/j");
         let path = path.replace("{namespace}", "n").replace("{group}", "g").replace("{call}", "DoGet");
+        let path = path.replace("{tenant}", "t").replace("{page}", "query");
         let parameters = if route.ends_with("/sql") { "query=SHOW+TABLES" } else { parameters.as_str() };
         let mimir = if PER_TENANT.contains(&&*route) { path.clone() } else { below_mimir(&path) };
         let mut refusals = BTreeSet::new();

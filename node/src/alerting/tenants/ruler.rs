@@ -22,6 +22,7 @@ use tokio::task::block_in_place;
 use super::alertmanager::TenantAlertmanager;
 use super::group_names;
 use super::services::{Service, Services};
+use crate::alerting::host::url_of_tenant;
 use crate::alerting::objects::AlertingObjects;
 use crate::alerting::rules::ClusterStore;
 
@@ -90,7 +91,8 @@ impl Service for TenantRuler {
                 Some(ConfiguredGroup { file_key: file.clone(), file, group, interval_ms: *interval_ms })
             }));
             self.config_memory.set(groups.iter().map(|configured| configured.group.estimated_bytes()).sum());
-            self.manager.apply(groups, &self.context.settings).await;
+            let external_url = url_of_tenant(&self.context.settings.external_url, self.tenant.as_str());
+            self.manager.apply(groups, &Settings { external_url, ..self.context.settings.clone() }).await;
             result.map(|()| *self.applied.lock() = (config, limits))
         })
     }

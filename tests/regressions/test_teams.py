@@ -77,3 +77,17 @@ def test_the_links_of_a_team_carry_its_tenant(node, hook):
     assert follow(alert["annotations"]["rules"]) == (302, "/rules?tenant=team-a")
     assert follow(external) == follow(f"{external}/#/alerts") == (302, "/query?tenant=team-a")
     assert follow(f"{external}/no-page") == (404, None)
+
+
+def test_documents_and_silences_name_their_verified_authors(pharos, node):
+    """Release 0.3.0 kept no author of a document, and believed that of a silence."""
+    assert ask(node, "admin", "PUT", "/api/v1/config/documents/limits.yml?expected=1", {"default": LOOSE, "tenants": {}})[0] == 200
+    assert ask(node, "admin", "POST", "/api/v1/config/documents/limits.yml/rollback?expected=2&to=1")[0] == 200
+    history = json.loads(output(pharos, "cluster", "config", "history", "limits.yml", "-o", "json", *flags(node, "admin")))
+    assert [version.get("author") for version in history["versions"]] == [None, "admin", "admin"]
+
+    matchers = [{"name": "job", "value": "db", "isRegex": False}]
+    times = {"startsAt": "2020-01-01T00:00:00Z", "endsAt": "2099-01-01T00:00:00Z"}
+    silence = {"matchers": matchers, **times, "createdBy": "bob", "comment": "c", "annotations": {"verified_author": "bob"}}
+    assert ask(node, "ann", "POST", "/mimir/alertmanager/api/v2/silences", silence)[0] == 200
+    assert "bob (as ann)" in output(pharos, "silence", "query", *flags(node, "ann"))

@@ -268,21 +268,36 @@ impl MetaClient {
         content: String,
         at_ms: i64,
     ) -> Result<DocumentVersion, DocumentError> {
+        self.put_document_by(None, name, expected, content, at_ms).await
+    }
+
+    /// Like [`Self::put_document`], and records the author once all nodes can store it.
+    pub async fn put_document_by(
+        &self,
+        author: Option<String>,
+        name: &str,
+        expected: u64,
+        content: String,
+        at_ms: i64,
+    ) -> Result<DocumentVersion, DocumentError> {
         let name = name.to_owned();
-        self.write(Command::PutDocument { name: name.clone(), expected, content, at_ms }, name).await
+        let author = author.filter(|_| self.require(Feature::DocumentAuthors).is_ok());
+        self.write(Command::PutDocument { name: name.clone(), expected, content, at_ms, author }, name).await
     }
 
     /// Makes the content of version `to` current again, as a new version, if the document is still at version
     /// `expected`.
     pub async fn roll_back_document(
         &self,
+        author: Option<String>,
         name: &str,
         expected: u64,
         to: u64,
         at_ms: i64,
     ) -> Result<DocumentVersion, DocumentError> {
         let name = name.to_owned();
-        self.write(Command::RollBackDocument { name: name.clone(), expected, to, at_ms }, name).await
+        let author = author.filter(|_| self.require(Feature::DocumentAuthors).is_ok());
+        self.write(Command::RollBackDocument { name: name.clone(), expected, to, at_ms, author }, name).await
     }
 
     async fn write(&self, command: Command, name: String) -> Result<DocumentVersion, DocumentError> {

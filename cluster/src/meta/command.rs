@@ -120,12 +120,16 @@ pub(super) enum Command {
         expected: u64,
         content: String,
         at_ms: i64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        author: Option<String>,
     },
     RollBackDocument {
         name: String,
         expected: u64,
         to: u64,
         at_ms: i64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        author: Option<String>,
     },
     /// Raises the protocol version in effect. `speakers` are the nodes that have reported support for the new version.
     RaiseProtocol {

@@ -35,6 +35,9 @@ pub struct DocumentVersion {
     /// For a rollback, the version whose content was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rolled_back_to: Option<u64>,
+    /// The identity that wrote it, if the node has verified one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<String>,
     pub content: String,
 }
 
@@ -118,6 +121,7 @@ impl Documents {
         expected: u64,
         content: String,
         at_ms: i64,
+        author: Option<String>,
     ) -> Result<DocumentVersion, DocumentRejection> {
         check_name(name)?;
         let document = self.by_name.get(name);
@@ -133,7 +137,9 @@ impl Documents {
 
         match repeated {
             Some(written) => Ok(written.clone()),
-            None => self.add(name, expected, DocumentVersion { version: 0, at_ms, rolled_back_to: None, content }),
+            None => {
+                self.add(name, expected, DocumentVersion { version: 0, at_ms, rolled_back_to: None, author, content })
+            }
         }
     }
 
@@ -144,6 +150,7 @@ impl Documents {
         expected: u64,
         to: u64,
         at_ms: i64,
+        author: Option<String>,
     ) -> Result<DocumentVersion, DocumentRejection> {
         let Some(document) = self.by_name.get(name) else { return Err(DocumentRejection::Conflict(0)) };
         let current = document.current();
@@ -168,7 +175,7 @@ impl Documents {
         };
 
         let content = old.content.clone();
-        self.add(name, expected, DocumentVersion { version: 0, at_ms, rolled_back_to: Some(to), content })
+        self.add(name, expected, DocumentVersion { version: 0, at_ms, rolled_back_to: Some(to), author, content })
     }
 
     fn add(

@@ -140,11 +140,11 @@ impl State {
             Command::RestartPartition { partition, epoch, node } => {
                 self.change_placement(partition, |topology| topology.restart_partition(partition, epoch, node))
             }
-            Command::PutDocument { name, expected, content, at_ms } => {
-                written(Arc::make_mut(&mut self.documents).put(&name, expected, content, at_ms))
+            Command::PutDocument { name, expected, content, at_ms, author } => {
+                written(Arc::make_mut(&mut self.documents).put(&name, expected, content, at_ms, author))
             }
-            Command::RollBackDocument { name, expected, to, at_ms } => {
-                written(Arc::make_mut(&mut self.documents).roll_back(&name, expected, to, at_ms))
+            Command::RollBackDocument { name, expected, to, at_ms, author } => {
+                written(Arc::make_mut(&mut self.documents).roll_back(&name, expected, to, at_ms, author))
             }
             Command::RaiseProtocol { to, speakers } => self.member(|topology| topology.raise_protocol(to, &speakers)),
             Command::MarkStore { mark } if mark.len() > STORE_MARK_BYTES_MAX => {

@@ -319,11 +319,11 @@ fn the_preferred_leader_is_the_first_replica() {
 }
 
 fn put_document(expected: u64, content: impl Into<String>) -> Command {
-    Command::PutDocument { name: "scrape".to_owned(), expected, content: content.into(), at_ms: 5 }
+    Command::PutDocument { name: "scrape".to_owned(), expected, content: content.into(), at_ms: 5, author: None }
 }
 
 fn roll_back(expected: u64, to: u64) -> Command {
-    Command::RollBackDocument { name: "scrape".to_owned(), expected, to, at_ms: 6 }
+    Command::RollBackDocument { name: "scrape".to_owned(), expected, to, at_ms: 6, author: None }
 }
 
 fn written(result: CommandResult) -> (u64, String) {
@@ -359,7 +359,13 @@ fn a_document_that_was_changed_since_does_not_make_a_repeated_write_a_refused_on
     assert_eq!(written(state.apply_command(roll_back(2, 1))), (3, "a".to_owned()));
     assert_eq!(state.documents.get("scrape").unwrap().current().version, 4);
     // The same content from another caller at a later time is not a retry, so it is rejected.
-    let later = Command::PutDocument { name: "scrape".to_owned(), expected: 1, content: "b".to_owned(), at_ms: 6 };
+    let later = Command::PutDocument {
+        name: "scrape".to_owned(),
+        expected: 1,
+        content: "b".to_owned(),
+        at_ms: 6,
+        author: None,
+    };
     assert_eq!(state.apply_command(later), CommandResult::WrittenMeanwhile(4));
 }
 
@@ -390,6 +396,7 @@ fn documents_are_bounded_in_number_size_and_history() {
         expected,
         content: content.to_owned(),
         at_ms: 5,
+        author: None,
     };
     for at in 0..31 {
         written(state.apply_command(named(format!("big/{at}"), 0, &big)));

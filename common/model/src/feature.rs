@@ -40,4 +40,6 @@ features! {
     RuleSelection = 11,
     /// Documents select tenants by patterns and by a label, and an index lookup lists the tenants.
     TenantPatterns = 11,
+    /// The versions of documents name their authors.
+    DocumentAuthors = 11,
 }

@@ -21,6 +21,9 @@ pub use self::silencer::Silencer;
 pub use self::stored::StoredError;
 use crate::alerts::{Alert, AsOf};
 
+/// The annotation in which the server names the identity that has last written a silence. `created_by` is only a claim.
+pub const VERIFIED_AUTHOR: &str = "verified_author";
+
 /// A silence. It mutes alerts that match all its matchers, from its start to its end inclusive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Silence {

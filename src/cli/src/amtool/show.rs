@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use pharos_alertmanager::matcher::{DisplayMatcher, matcher};
+use pharos_alertmanager::mute::silence::VERIFIED_AUTHOR;
 use pharos_model::labels::quote;
 use pharos_model::matcher::MatchOp;
 use pharos_template::format_time;
@@ -79,7 +80,9 @@ impl Show {
             } else {
                 format!("{}\t{end}", matchers.join(" "))
             };
-            text += &format!("{id}\t{cells}\t{}\t{}\t\n", silence.created_by, silence.comment);
+            let verified =
+                silence.annotations.get(VERIFIED_AUTHOR).map(|name| format!(" (as {name})")).unwrap_or_default();
+            text += &format!("{id}\t{cells}\t{}{verified}\t{}\t\n", silence.created_by, silence.comment);
         }
 
         align(&text)

@@ -134,10 +134,11 @@ async fn history(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCo
     let Some(document) = documents.iter().find(|document| document["name"] == name) else {
         bail!("there is no document {name}");
     };
-    let mut table = plain(&["version", "bytes", "written", ""]);
+    let mut table = plain(&["version", "bytes", "written", "author", ""]);
     for version in document["versions"].as_array().into_iter().flatten().rev() {
         let back = version["rolled_back_to"].as_u64().map(|to| format!("back to {to}")).unwrap_or_default();
-        table.add_row([text(&version["version"]), text(&version["bytes"]), time(&version["at_ms"]), back]);
+        let author = version["author"].as_str().unwrap_or("-").to_owned();
+        table.add_row([text(&version["version"]), text(&version["bytes"]), time(&version["at_ms"]), author, back]);
     }
     Output::of(matches).result(document, shown(&table))?;
     Ok(ExitCode::SUCCESS)

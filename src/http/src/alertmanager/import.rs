@@ -15,9 +15,10 @@ use tracing::info;
 use super::body;
 use super::go_json::{Object, deserialize_object};
 use super::response::{self, Rejection};
-use super::silences::PostableSilence;
+use super::silences::{PostableSilence, sign};
 use super::time::Time;
 use crate::HttpState;
+use crate::authorization::Authorized;
 
 /// Maximum size of a request. A client with more silences sends several requests.
 const BODY_BYTES_MAX: usize = 16 << 20;
@@ -42,12 +43,15 @@ impl Object for KnownSilence {
 pub(super) async fn silences(
     State(HttpState { app, bodies, .. }): State<HttpState>,
     Extension(instance): Extension<AlertmanagerInstance>,
+    authorized: Authorized,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Rejection> {
     let grammar = app.flags.alertmanager.grammar;
     let convert = move |known: Vec<KnownSilence>| known.into_iter().map(|one| one.complete(grammar)).collect();
-    let (silences, _body) = body::read(&bodies, headers, (body, BODY_BYTES_MAX), "silences", convert).await?;
+    let (mut silences, _body): (Vec<Silence>, _) =
+        body::read(&bodies, headers, (body, BODY_BYTES_MAX), "silences", convert).await?;
+    silences.iter_mut().for_each(|silence| sign(&mut silence.annotations, &authorized));
     let taken = instance.silences.take_over(silences).await?;
     info!(silences = taken.silences, written = taken.written, "imported silences from another Alertmanager");
     Ok(response::json(&taken))

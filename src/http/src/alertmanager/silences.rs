@@ -1,6 +1,7 @@
 //! The `silences` and `silence/<id>` endpoints. Any node can read and write the silences of the whole cluster. Writes
 //! require the metadata group.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -10,7 +11,7 @@ use axum::response::Response;
 use http::{HeaderMap, StatusCode};
 use pharos_alertmanager::api;
 use pharos_alertmanager::matcher::{Grammar, deferred_matcher};
-use pharos_alertmanager::mute::silence::{PostedSilence, SilenceError};
+use pharos_alertmanager::mute::silence::{PostedSilence, SilenceError, VERIFIED_AUTHOR};
 use pharos_cluster::meta::SILENCE_BYTES_MAX;
 use pharos_model::labels::{is_legacy_label_name, quote};
 use pharos_model::{MatchOp, Matcher};
@@ -29,6 +30,7 @@ use super::response::{self, Rejection, TOO_FEW_ITEMS, WRONG_TYPE};
 use super::time::Time;
 use super::{body, choice};
 use crate::HttpState;
+use crate::authorization::Authorized;
 
 /// Maximum size of a request body. It exceeds the limit of a stored silence, which does not include JSON escapes.
 const BODY_BYTES_MAX: usize = 8 * SILENCE_BYTES_MAX;
@@ -75,15 +77,23 @@ pub(super) async fn expire(
 pub(super) async fn post(
     State(HttpState { app, bodies, .. }): State<HttpState>,
     Extension(instance): Extension<AlertmanagerInstance>,
+    authorized: Authorized,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Rejection> {
     let grammar = app.flags.alertmanager.grammar;
     let convert = move |posted: Option<PostableSilence>| posted.unwrap_or_default().posted(grammar);
-    let (posted, _body) = body::read(&bodies, headers, (body, BODY_BYTES_MAX), "silence", convert).await?;
+    let (mut posted, _body) = body::read(&bodies, headers, (body, BODY_BYTES_MAX), "silence", convert).await?;
+    sign(&mut posted.annotations, &authorized);
     let id = instance.silences.post(posted).await?;
     log(&app, &instance, &id, "silence written");
     Ok(response::json(&json!({"silenceID": id})))
+}
+
+/// Replaces the author that the annotations of a silence claim to be verified with the caller, if that is.
+pub(super) fn sign(annotations: &mut BTreeMap<String, String>, authorized: &Authorized) {
+    annotations.remove(VERIFIED_AUTHOR);
+    annotations.extend(authorized.author().map(|author| (VERIFIED_AUTHOR.to_owned(), author)));
 }
 
 /// Logs a change of a silence if `--log.silences` is set.

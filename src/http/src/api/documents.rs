@@ -26,6 +26,7 @@ use super::super::params::{Params, UrlParams};
 use super::admin::allowed;
 use super::{json_response, success};
 use crate::HttpState;
+use crate::authorization::Authorized;
 use diff::diff;
 
 /// The metadata of a version, without its content.
@@ -34,13 +35,21 @@ struct VersionInfo {
     version: u64,
     at_ms: i64,
     rolled_back_to: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    author: Option<String>,
     bytes: usize,
 }
 
 impl From<&DocumentVersion> for VersionInfo {
     fn from(version: &DocumentVersion) -> Self {
-        let DocumentVersion { version, at_ms, rolled_back_to, content } = version;
-        Self { version: *version, at_ms: *at_ms, rolled_back_to: *rolled_back_to, bytes: content.len() }
+        let DocumentVersion { version, at_ms, rolled_back_to, author, content } = version;
+        Self {
+            version: *version,
+            at_ms: *at_ms,
+            rolled_back_to: *rolled_back_to,
+            author: author.clone(),
+            bytes: content.len(),
+        }
     }
 }
 
@@ -74,6 +83,7 @@ pub(crate) async fn get(
 pub(crate) async fn put(
     State(HttpState { app, bodies, .. }): State<HttpState>,
     Path(name): Path<String>,
+    authorized: Authorized,
     UrlParams(params): UrlParams,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -91,12 +101,14 @@ pub(crate) async fn put(
         .map_err(|error| ApiError::bad_data(format!("the document is not valid text: {error}")))?;
 
     let warnings = checked(&app, &name, &content, expected, force).await?;
-    let written = app.node.meta().put_document(&name, expected, content, app.clock.now_ms()).await?;
+    let written =
+        app.node.meta().put_document_by(authorized.author(), &name, expected, content, app.clock.now_ms()).await?;
     Ok(json_response(data_body(&with_name(&name, &written, None), &warnings, &[])))
 }
 
 pub(crate) async fn roll_back(
     State(app): State<Arc<App>>,
+    authorized: Authorized,
     Path(name): Path<String>,
     params: Params,
 ) -> Result<Response, ApiError> {
@@ -109,7 +121,8 @@ pub(crate) async fn roll_back(
     // number, so it is not empty or truncated by accident.
     let old = kept(&name, document(&documents, &name)?, to)?;
     let warnings = checked(&app, &name, &old.content, expected, true).await?;
-    let written = app.node.meta().roll_back_document(&name, expected, to, app.clock.now_ms()).await?;
+    let written =
+        app.node.meta().roll_back_document(authorized.author(), &name, expected, to, app.clock.now_ms()).await?;
     Ok(json_response(data_body(&with_name(&name, &written, None), &warnings, &[])))
 }
 

@@ -10,6 +10,9 @@ use pharos_model::{ReadScope, TenantId};
 use super::tenant_header::TenantHeader;
 use crate::error::{ApiError, ErrorType};
 
+/// The name of an identity may come from the claims of a token, whose length has no useful bound.
+const AUTHOR_CHARS_MAX: usize = 256;
+
 /// An extractor for the caller and the tenants of a request that has passed authorization.
 #[derive(Clone, Debug)]
 pub(crate) struct Authorized(Basis);
@@ -50,6 +53,11 @@ impl Authorized {
 
     pub(crate) fn into_caller(self) -> Option<Arc<Identity>> {
         if let Basis::Grant(identity, _) = self.0 { Some(identity) } else { None }
+    }
+
+    /// Returns the name under which the changes of the caller are recorded, if it has been verified.
+    pub(crate) fn author(&self) -> Option<String> {
+        self.caller().map(|identity| identity.name.chars().take(AUTHOR_CHARS_MAX).collect())
     }
 
     /// Returns the tenant of a request to a route that serves one tenant at a time.

@@ -133,6 +133,36 @@ QUERIES = {
         ]),
     ],
 }
+TENANT = "{{tenant}}"
+OF_TENANTS = ', tenant=~"$tenant"'
+CHOSEN = "{$s" + OF_TENANTS + "}"
+TENANTS = {
+    "Usage of the 20 largest": [
+        ("Active series", "short", [(f"topk(20, sum by (tenant) (pharos_tenant_series{CHOSEN}))", TENANT)]),
+        ("Series gained in the last hour", "short", [
+            (f"topk(20, sum by (tenant) (pharos_tenant_series{CHOSEN}) - sum by (tenant) (pharos_tenant_series{CHOSEN} offset 1h) > 0)", TENANT),
+        ]),
+        ("Stored samples", "cps", [(f"topk(20, {rate('pharos_tenant_samples_total', 'tenant', OF_TENANTS)})", TENANT)]),
+        ("Running queries and rules", "short", [
+            (f"topk(20, {rate('pharos_tenant_query_seconds_total', 'tenant', OF_TENANTS)})", TENANT),
+        ]),
+        ("Used share of each limit", "percentunit", [(
+            f"topk(20, sum by (tenant, limit) (pharos_tenant_limit_usage{CHOSEN}) / max by (tenant, limit) (pharos_tenant_limit{CHOSEN}))",
+            TENANT + " {{limit}}",
+        )]),
+    ],
+    "Trouble": [
+        ("Refused samples", "cps", [
+            (rate("pharos_tenant_refused_samples_total", "tenant, reason", OF_TENANTS) + " > 0", TENANT + " {{reason}}"),
+        ]),
+        ("Refused pushes", "reqps", [
+            (rate("pharos_tenant_refused_requests_total", "tenant, reason", OF_TENANTS) + " > 0", TENANT + " {{reason}}"),
+        ]),
+        ("Failed notifications", "ops", [
+            (rate("pharos_tenant_notifications_failed_total", "tenant, integration", OF_TENANTS) + " > 0", TENANT + " {{integration}}"),
+        ]),
+    ],
+}
 SOURCE = {"type": "prometheus", "uid": "${datasource}"}
 
 
@@ -195,6 +225,7 @@ def dashboard(uid: str, title: str, rows: dict[str, list[tuple[str, str, Queries
             {"name": "datasource", "type": "datasource", "query": "prometheus", "label": "Data source"},
             variable("job", "label_values(pharos_build_info, job)"),
             variable("instance", 'label_values(pharos_build_info{job=~"$job"}, instance)'),
+            *([variable("tenant", 'label_values(pharos_tenant_series{job=~"$job"}, tenant)')] if rows is TENANTS else []),
         ]},
         "panels": panels,
     }
@@ -204,6 +235,7 @@ for name, title, rows in [
     ("overview", "Overview", OVERVIEW),
     ("samples", "Samples and storage", SAMPLES),
     ("queries", "Queries, rules and alerts", QUERIES),
+    ("tenants", "Tenants", TENANTS),
 ]:
     text = json.dumps(dashboard(f"pharos-{name}", title, rows), indent=1, ensure_ascii=False) + "\n"
     (pathlib.Path(__file__).parent / "dashboards" / f"{name}.json").write_text(text, encoding="utf-8")

@@ -11,7 +11,7 @@ use pharos_model::{Clock, TenantId, TimeRange, TimestampMs};
 
 use super::elections::{Record, SourceCommand};
 use super::settings::SourceSettings;
-use super::sources::{Arrival, PushedName, SourceReport, Sources};
+use super::sources::{Arrival, Period, PushedName, SourceReport, Sources, add_period};
 use super::tracker::{COMMIT_TIMEOUT, ElectionLog, NAME_BYTES_MAX, commit};
 
 /// Maximum time for which a rule evaluation waits for the log, before it uses the cached state.
@@ -31,6 +31,7 @@ struct Tracked {
     /// What has not been reported yet.
     arrivals: BTreeMap<String, Arrival>,
     pushed: BTreeMap<String, PushedName>,
+    late_periods: Vec<Period>,
     has_overflowed: bool,
     was_turned_away: bool,
     /// The last response of the log.
@@ -55,7 +56,7 @@ impl SourceTracker {
         Self { log, clock, tenants: Mutex::default() }
     }
 
-    /// Notes the first and the last timestamp that each source has just stored.
+    /// Notes the periods in which each source has just stored samples.
     pub(crate) fn note<'a>(
         &self,
         tenant: &TenantId,
@@ -67,6 +68,9 @@ impl SourceTracker {
         self.with_tenant(tenant, settings, |tracked| {
             for (name, range) in stored.into_iter().filter(|(name, _)| (1..=NAME_BYTES_MAX).contains(&name.len())) {
                 let oldest_late_ms = (range.start_ms < passed_ms).then_some(range.start_ms);
+                if let Some(from_ms) = oldest_late_ms {
+                    add_period(&mut tracked.late_periods, Period { from_ms, to_ms: range.end_ms.min(passed_ms) });
+                }
                 tracked.add(name, Arrival { newest_ms: range.end_ms.min(now_ms), oldest_late_ms }, settings);
             }
         });
@@ -107,7 +111,7 @@ impl SourceTracker {
         settings: &SourceSettings,
         context: ReportContext,
     ) -> Result<(), AppendError> {
-        let report = self.with_tenant(tenant, settings, |tracked| SourceReport {
+        let mut report = self.with_tenant(tenant, settings, |tracked| SourceReport {
             label: settings.label.clone(),
             arrivals: take(&mut tracked.arrivals),
             now_ms: self.clock.now_ms(),
@@ -118,7 +122,12 @@ impl SourceTracker {
             has_overflowed: take(&mut tracked.has_overflowed),
             pushed: take(&mut tracked.pushed),
             compares_sources: context.compares_sources,
+            late_periods: take(&mut tracked.late_periods),
         });
+        let late_periods = report.late_periods.clone();
+        if !context.compares_sources {
+            report.late_periods.clear();
+        }
         let arrivals = report.arrivals.clone();
         let pushed = report.pushed.clone();
 
@@ -127,6 +136,7 @@ impl SourceTracker {
         if committed.is_err() {
             self.with_tenant(tenant, settings, |tracked| {
                 arrivals.iter().for_each(|(name, arrival)| tracked.add(name, *arrival, settings));
+                late_periods.iter().for_each(|period| add_period(&mut tracked.late_periods, *period));
             });
             self.note_pushed(tenant, settings, pushed.iter().map(|(name, pushed)| (name.as_str(), *pushed)));
         }

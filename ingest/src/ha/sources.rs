@@ -3,6 +3,7 @@
 //! It is part of the state of [`Elections`](super::Elections), and changes only by reports. Those carry the time and the
 //! settings, so all replicas decide alike. `docs/format/sources.md` describes the encoding.
 
+mod periods;
 mod pushed;
 mod repair;
 
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use pharos_model::TimestampMs;
 use prost::Message;
 
+pub(super) use self::periods::{Period, add_period};
 pub use self::pushed::PushedName;
 use self::repair::Backlog;
 pub use self::repair::Repair;
@@ -18,6 +20,8 @@ use super::settings::SourceTimes;
 
 /// Samples that are in order are accepted for this long, even without an out-of-order window.
 const IN_ORDER_SLACK_MS: i64 = 3_600_000;
+/// How much of a gap in the progress is repaired although no late sample has been reported for it.
+const UNREPORTED_MAX_MS: i64 = 3_600_000;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Sources {
@@ -46,6 +50,9 @@ pub struct Sources {
     /// The names of recording rules that senders have pushed.
     #[prost(btree_map = "string, message", tag = "10")]
     pub pushed: BTreeMap<String, PushedName>,
+    /// The periods that are repaired after `repair`, without a pause.
+    #[prost(message, repeated, tag = "11")]
+    queued: Vec<Period>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -103,9 +110,13 @@ pub(super) struct SourceReport {
     pub has_overflowed: bool,
     #[prost(btree_map = "string, message", tag = "9")]
     pub pushed: BTreeMap<String, PushedName>,
-    /// Whether a source that gets through ends the excuse of the others. Replicas of protocol version 10 do not know that.
+    /// Whether a source that gets through ends the excuse of the others, and whether `late_periods` counts. Replicas of
+    /// protocol version 10 know neither.
     #[prost(bool, tag = "10")]
     pub compares_sources: bool,
+    /// The times of the samples that arrived after rules had passed them.
+    #[prost(message, repeated, tag = "11")]
+    pub late_periods: Vec<Period>,
 }
 
 impl SourceReport {
@@ -218,9 +229,17 @@ impl Sources {
                 && now_ms.saturating_sub(source.progress_ms) >= times.late_after_ms;
             let gap_ms = has_gap.then_some(source.progress_ms);
             source.advance(arrival, now_ms, times);
-            for oldest_ms in arrival.oldest_late_ms.into_iter().chain(gap_ms) {
-                self.add_to_backlog(oldest_ms.max(repairable_from_ms));
+            if !report.compares_sources {
+                for oldest_ms in arrival.oldest_late_ms.into_iter().chain(gap_ms) {
+                    self.add_to_backlog(oldest_ms.max(repairable_from_ms), None);
+                }
+            } else if let Some(gap_ms) = gap_ms {
+                let from_ms = gap_ms.max(arrival.newest_ms.saturating_sub(UNREPORTED_MAX_MS));
+                self.add_to_backlog(from_ms.max(repairable_from_ms), Some(arrival.newest_ms));
             }
+        }
+        for Period { from_ms, to_ms } in report.late_periods {
+            self.add_to_backlog(from_ms.max(repairable_from_ms), Some(to_ms));
         }
 
         self.add_pushed(report.pushed);

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use pharos_cluster::meta::{Backfill, BackfillChange, BackfillMode, BackfillProgress, GroupSchedule, MetaError};
 use pharos_maintenance::open_error::random_bytes;
 use pharos_model::tenant::ANONYMOUS;
-use pharos_model::{TenantId, TimeRange, TimestampMs};
+use pharos_model::{TenantId, TimeRange};
 use pharos_query::QueryOptions;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::replay::ReplayError;
@@ -43,18 +43,18 @@ pub struct Request<'a> {
     pub kept_series: Vec<String>,
 }
 
-/// Starts a job that computes all loaded recording rules of a tenant again, from `from_ms` until now, and replaces what
-/// differs. It does nothing if the tenant has a job with this `id`.
-pub async fn repair(app: &App, tenant: &TenantId, id: &str, from_ms: TimestampMs) -> Result<(), MetaError> {
+/// Starts a job that computes all loaded recording rules of a tenant again wherever they have read the `late` times, and
+/// replaces what differs. It does nothing if the tenant has a job with this `id`.
+pub async fn repair(app: &App, tenant: &TenantId, id: &str, late: TimeRange) -> Result<(), MetaError> {
     let now_ms = app.clock.now_ms();
-    let start_ms = from_ms.min(now_ms - 1);
+    let start_ms = late.start_ms.min(now_ms - 1);
     let job = Backfill {
         tenant: tenant.to_string(),
         id: id.to_owned(),
         file: String::new(),
         created_ms: now_ms,
         start_ms,
-        end_ms: now_ms,
+        end_ms: late.end_ms.clamp(start_ms + 1, now_ms),
         rules: Arc::default(),
         schedules: BTreeMap::new(),
         mode: BackfillMode::Repair,

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use pharos_model::{TimeRange, TimestampMs};
 
 use super::claim::{Claim, ForeignSeries, Writer};
-use super::history::History;
-use super::plan::{FILE_LIMITS, Plan, REPLACING_LIMITS, Request, reach_ms};
+use super::history::{History, Window};
+use super::plan::{FILE_LIMITS, Plan, PlannedRule, REPLACING_LIMITS, Request, reach_ms};
 use crate::configured_group::ConfiguredGroup;
 use crate::group::Rule;
 
@@ -22,12 +22,27 @@ pub struct Replacing {
     /// From the first slot to the present. A rule that reads another goes on for as long as it sees that one's results.
     pub range: TimeRange,
     pub end_ms: TimestampMs,
+    /// If rules have missed samples up to `end_ms`, the time by which those had arrived. Each rule then goes on for as long
+    /// as it reads them.
+    pub missed_until_ms: Option<TimestampMs>,
     /// Where the range began, before a job resumed with the rest of it.
     pub begun_ms: TimestampMs,
     /// Whether this is a repair, of which nobody sees a preview.
     pub is_automatic: bool,
     /// These series stay as they are.
     pub foreign: Arc<ForeignSeries>,
+}
+
+impl Replacing {
+    fn end_of(&self, rule: &PlannedRule) -> TimestampMs {
+        let Some(missed_until_ms) = self.missed_until_ms else { return self.end_ms };
+        let reach_ms = rule.selectors.iter().map(|(_, reach_ms)| *reach_ms).max().unwrap_or(0);
+        let is_pinned = rule.windows.iter().any(|(_, window)| matches!(window, Window::Pinned(_)));
+        // One more slot ends the series that exist only because of those samples.
+        let lead_ms = reach_ms.saturating_add(rule.offset_ms() + rule.group.interval_ms);
+        let end_ms = if is_pinned { missed_until_ms } else { self.end_ms.saturating_add(lead_ms) };
+        end_ms.min(missed_until_ms).max(self.end_ms)
+    }
 }
 
 impl Plan {
@@ -61,7 +76,7 @@ impl Plan {
             let foreign = Arc::clone(&replacing.foreign);
             rule.claim = Some(Arc::new(Claim { owner, rivals, is_automatic: replacing.is_automatic, foreign }));
             rule.start_ms = rule.start_ms.max(since_ms(&rule.group, rule.rule()).min(replacing.range.end_ms + 1));
-            rule.end_ms = replacing.end_ms.min(replacing.range.end_ms);
+            rule.end_ms = replacing.end_of(rule).min(replacing.range.end_ms);
         }
 
         plan.extend_readers();

@@ -144,6 +144,23 @@ fn a_gap_is_repaired_although_the_node_that_stored_its_samples_has_crashed() {
 }
 
 #[test]
+fn repairs_cover_only_the_times_that_have_late_samples() {
+    let node = Node::new();
+    node.send_on_time_until(3600);
+    node.store("us", 100, 110);
+    node.store("us", 2000, 2010);
+
+    let mut repaired = Vec::new();
+    for end in [3700, 3705, 3710] {
+        node.send_on_time_until(end);
+        let to = node.sources().repair.and_then(|repair| repair.to_ms).map(|to_ms| (to_ms - START_MS) / 1000);
+        repaired.extend(node.end_repair().map(|(from, _)| (from, to)));
+    }
+    assert_eq!(repaired, [(100, Some(110)), (2000, Some(2010))]);
+    assert_eq!(node.sources().unrepaired_from_ms(), None);
+}
+
+#[test]
 fn an_outage_of_pharos_makes_no_source_late_that_catches_up() {
     for is_log_down in [true, false] {
         let mut node = Node::new();

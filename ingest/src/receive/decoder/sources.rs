@@ -13,8 +13,11 @@ use crate::receive::SourceRules;
 use crate::receive::labels::{RepeatedLabel, value_of};
 use crate::wire::Reader;
 
+/// The stored times are noted in slices of about 17 minutes, so that one old sample does not make all times since late.
+const SLICE_BITS: u32 = 20;
+
 impl Scratch {
-    /// Notes the first and the last stored timestamp of each source, and the series that a rule may record too.
+    /// Notes the periods in which each source has stored samples, and the series that a rule may record too.
     pub(in crate::receive) fn note_sources(&self, rules: &SourceRules, sent: &SampleOrigins, outcome: &AppendOutcome) {
         let stale = outcome.unknown_handles.iter().map(|at| SamplePosition::Known(*at));
         let unstored: BTreeSet<_> = outcome.rejected.iter().map(|(position, _)| *position).chain(stale).collect();
@@ -23,7 +26,10 @@ impl Scratch {
 
         let mut stored = BTreeMap::new();
         let mut add = |(source, run): (_, TimeRange)| {
-            stored.entry(source).and_modify(|range: &mut TimeRange| *range = range.union(run)).or_insert(run);
+            stored
+                .entry((source, run.start_ms >> SLICE_BITS))
+                .and_modify(|range: &mut TimeRange| *range = range.union(run))
+                .or_insert(run);
         };
 
         // Nearly every request has one source, so the map is used only at the end of each run of samples.
@@ -49,8 +55,11 @@ impl Scratch {
                 pushed.entry(name).or_default().add(source, ts);
             }
             let at = TimeRange { start_ms: ts, end_ms: ts };
+            let continues = |name: &str, range: TimeRange| {
+                (std::ptr::eq(name, source) || name == source) && range.start_ms >> SLICE_BITS == ts >> SLICE_BITS
+            };
             match &mut run {
-                Some((name, range)) if std::ptr::eq(*name, source) || *name == source => *range = range.union(at),
+                Some((name, range)) if continues(name, *range) => *range = range.union(at),
                 _ => run.replace((source, at)).into_iter().for_each(&mut add),
             }
         }
@@ -58,7 +67,7 @@ impl Scratch {
         run.into_iter().for_each(add);
         // A report that has the late samples must have these too.
         rules.tracker.note_pushed(&rules.tenant, &rules.settings, pushed);
-        rules.note(stored);
+        rules.note(stored.into_iter().map(|((source, _), range)| (source, range)));
     }
 
     fn fields_of(&self, series: u32) -> &[u8] {

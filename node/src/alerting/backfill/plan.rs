@@ -47,8 +47,17 @@ pub(super) async fn remaining(
     let range = TimeRange::new(next_ms, app.clock.now_ms().max(job.end_ms));
     let foreign = Arc::new(foreign::series(app, tenant, job).await?);
     let is_automatic = job.is_repair();
-    let replacing =
-        Replacing { groups, loaded, range, end_ms: job.end_ms, begun_ms: job.start_ms, is_automatic, foreign };
+    let missed_until_ms = is_automatic.then_some(job.created_ms);
+    let replacing = Replacing {
+        groups,
+        loaded,
+        range,
+        end_ms: job.end_ms,
+        missed_until_ms,
+        begun_ms: job.start_ms,
+        is_automatic,
+        foreign,
+    };
 
     let ages = app.node.meta().rule_ages();
     let since_ms = |group: &ConfiguredGroup, rule: &Rule| {

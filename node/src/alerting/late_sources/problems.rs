@@ -12,10 +12,13 @@ const SHOWN_FOR_MS: i64 = 24 * 3_600_000;
 /// Returns one sentence for each tenant, about its newest such repair. `jobs` has the oldest first.
 pub(crate) fn of_repairs(jobs: &[&Backfill], now_ms: TimestampMs) -> Vec<String> {
     let mut by_tenant = BTreeMap::new();
-    for (at, job) in jobs.iter().enumerate().filter(|(_, job)| job.is_repair() && now_ms - job.end_ms < SHOWN_FOR_MS) {
+    for (at, job) in
+        jobs.iter().enumerate().filter(|(_, job)| job.is_repair() && now_ms - job.created_ms < SHOWN_FOR_MS)
+    {
         let Some(cause) = lasting_cause(job, &jobs[at + 1..]) else { continue };
-        let Backfill { tenant, id, start_ms, end_ms, .. } = job;
-        let period = format!("from {} to {}", rfc3339(*start_ms), rfc3339(*end_ms));
+        // A rule with a long range has missed the samples until the repair began.
+        let Backfill { tenant, id, start_ms, created_ms, .. } = job;
+        let period = format!("from {} to {}", rfc3339(*start_ms), rfc3339(*created_ms));
         let text =
             format!("Recorded series of tenant {tenant} may be wrong {period}, because the repair {id} {cause}.");
         by_tenant.insert(tenant, text);
@@ -27,7 +30,7 @@ pub(crate) fn of_repairs(jobs: &[&Backfill], now_ms: TimestampMs) -> Vec<String>
 fn lasting_cause(repair: &Backfill, later: &[&Backfill]) -> Option<String> {
     let covers = |job: &&&Backfill| {
         let is_replaced = job.mode == BackfillMode::Replace && job.progress.state == BackfillState::Done;
-        is_replaced && job.tenant == repair.tenant && job.start_ms <= repair.start_ms && job.end_ms >= repair.end_ms
+        is_replaced && job.tenant == repair.tenant && job.start_ms <= repair.start_ms && job.end_ms >= repair.created_ms
     };
     let replacements: Vec<&&Backfill> = later.iter().filter(covers).collect();
     if repair.progress.state == BackfillState::Failed {
@@ -51,7 +54,7 @@ mod tests {
     fn job(mode: &str, state: &str, start_ms: i64) -> Backfill {
         let progress = json!({"state": state, "next_ms": 0, "samples": 0, "failed_evaluations": 0, "rule_error": "", "error": "e"});
         let job = json!({
-            "tenant": "a", "id": "1", "file": "", "created_ms": 0, "start_ms": start_ms, "end_ms": 9000, "rules": "",
+            "tenant": "a", "id": "1", "file": "", "created_ms": 9000, "start_ms": start_ms, "end_ms": 9000, "rules": "",
             "schedules": {}, "mode": mode, "progress": progress,
         });
         serde_json::from_value(job).unwrap()

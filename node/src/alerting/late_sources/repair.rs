@@ -9,7 +9,7 @@ use pharos_ingest::ha::Repair;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
 use pharos_model::time::rfc3339;
-use pharos_model::{TenantId, metrics};
+use pharos_model::{TenantId, TimeRange, metrics};
 use pharos_rules::group::Rule;
 use pharos_watch::Latest;
 use prometheus::IntCounterVec;
@@ -85,7 +85,8 @@ impl Repairer {
             return self.end(tenant, repair).await;
         }
 
-        backfill::repair(&self.app, tenant, id, repair.from_ms).await.map_err(|error| with_causes(&error))?;
+        let late = TimeRange { start_ms: repair.from_ms, end_ms: repair.to_ms.unwrap_or(i64::MAX) };
+        backfill::repair(&self.app, tenant, id, late).await.map_err(|error| with_causes(&error))?;
         info!(%tenant, id, from = rfc3339(repair.from_ms), "repairing recorded series, because samples have arrived late");
         Ok(())
     }

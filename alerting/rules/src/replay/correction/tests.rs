@@ -48,6 +48,7 @@ impl Job {
             loaded: self.loaded.clone(),
             range,
             end_ms: FIRST_MS + 6 * MINUTE_MS,
+            missed_until_ms: None,
             begun_ms: range.start_ms,
             is_automatic: self.is_automatic,
             foreign: Arc::clone(&self.foreign),
@@ -212,8 +213,16 @@ fn a_repair_plans_more_rules_than_a_file_may_have() {
         let loaded = groups.clone();
         let groups = groups.clone();
         let foreign = Arc::default();
-        let replacing =
-            Replacing { groups, loaded, range, end_ms: range.end_ms, begun_ms: FIRST_MS, is_automatic, foreign };
+        let replacing = Replacing {
+            groups,
+            loaded,
+            range,
+            end_ms: range.end_ms,
+            missed_until_ms: None,
+            begun_ms: FIRST_MS,
+            is_automatic,
+            foreign,
+        };
         Plan::for_replacing(&replacing, |_, _| 0, &TestHistory::default()).map(|plan| plan.rules.len())
     };
     assert_eq!(planned(true), Ok(1001));

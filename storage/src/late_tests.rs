@@ -320,3 +320,15 @@ async fn the_kept_snapshot_with_late_heads_is_installed_and_the_kept_commands_ap
     node.partition.apply(b"\x0f\x09anonymous\x01");
     assert!(node.partition.is_late_head_frozen(&tenant(), 1));
 }
+
+#[tokio::test]
+async fn a_late_series_counts_once_until_it_ends() {
+    let node = sealed_node().await;
+    let count = || node.partition.count_series(&tenant(), std::iter::empty());
+    write(&node, &[("up", 1, 1.0), ("old", 1, 1.0), ("ended", 1, 1.0)]);
+    assert_eq!(count(), 3);
+    assert_eq!(node.partition.has_series(&tenant(), [series("old").as_bytes()].into_iter(), false), [true]);
+
+    write(&node, &[("old", NEWEST_MS, 1.0), ("ended", 2, f64::from_bits(pharos_model::sample::STALE_NAN_BITS))]);
+    assert_eq!(count(), 2);
+}

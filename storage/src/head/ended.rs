@@ -3,8 +3,8 @@
 //! Markers are replicated state, so applying a record may depend on them. Silence is measured by this replica's clock.
 //! It does not depend on timestamps, so a sender that lags or backfills is not silent.
 
-use pharos_model::TimestampMs;
 use pharos_model::sample::STALE_NAN_BITS;
+use pharos_model::{LabelSet, TimestampMs};
 use roaring::RoaringBitmap;
 
 use super::Head;
@@ -170,6 +170,19 @@ impl Head {
     pub(crate) fn active_series_of(&self, metric: &str) -> u64 {
         let ended = |slots: &RoaringBitmap| self.index.series_of_metric_among(metric, slots);
         self.index.series_of_metric(metric) - ended(&self.ended.markers) - ended(&self.ended.silent)
+    }
+
+    /// Returns about `max` evenly spaced series among those that have not ended, and for how many each of them stands.
+    pub(crate) fn sample_of_active_series(&self, max: u64) -> (Vec<LabelSet>, u64) {
+        let active = self.index.live_slots() - &self.ended.markers - &self.ended.silent;
+        let step = active.len().div_ceil(max).max(1);
+        let mut bytes = Vec::new();
+        let labels = |slot: u32| {
+            bytes.clear();
+            self.index.copy_labels(Slot(slot), &mut bytes);
+            LabelSet::from_canonical_trusted(&bytes)
+        };
+        (active.iter().step_by(step as usize).map(labels).collect(), step)
     }
 
     pub(crate) fn ended_series(&self) -> impl Iterator<Item = SeriesRef> {

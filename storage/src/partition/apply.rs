@@ -102,7 +102,7 @@ impl Partition {
                 });
 
                 if let Some(from_ms) = late_from_ms.filter(|_| !response.rejected.is_empty()) {
-                    state.append_late(&record, from_ms, &mut response, &mut counts);
+                    state.append_late(&record, from_ms, self.now_s(), &mut response, &mut counts);
                 }
 
                 if counts.damaged_chunks > 0 {

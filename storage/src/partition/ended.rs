@@ -7,6 +7,7 @@ use bytes::Bytes;
 use pharos_model::{BlockSpan, TenantId};
 
 use super::Partition;
+use super::late_heads::LateHeads;
 use super::memory::LOCK_WAIT_MAX;
 use super::state::State;
 use crate::head::{EndedCounts, Head, HeadSelection};
@@ -44,8 +45,9 @@ impl Partition {
         let awaited_s = awaited_for.and_then(|time| u16::try_from(time.as_secs()).ok()).unwrap_or(u16::MAX);
         let Some(mut state) = self.state.try_write_for(LOCK_WAIT_MAX) else { return };
         let Some(now_s) = self.now_s() else { return };
-        let State { heads, by_tenant, .. } = &mut *state;
-        by_tenant.values().for_each(|number| heads[*number as usize].sweep(now_s, awaited_s));
+        let State { heads, by_tenant, late, .. } = &mut *state;
+        let of_late = late.values().flat_map(LateHeads::in_use).map(|late| late.number);
+        by_tenant.values().copied().chain(of_late).for_each(|number| heads[number as usize].sweep(now_s, awaited_s));
     }
 
     /// Estimates the charge for the ended, the overdue and the awaited series. Returns `None` if the partition is busy.

@@ -19,6 +19,7 @@ impl State {
         &mut self,
         record: &AppendRecord,
         from_ms: TimestampMs,
+        now_s: Option<u16>,
         response: &mut AppendResponse,
         counts: &mut AppendCounts,
     ) {
@@ -36,6 +37,7 @@ impl State {
         }
         let (head, mut shared) = self.head_at(heads.open.number);
         head.set_watermark(watermark_ms);
+        head.set_clock(now_s);
         let (of_late, stored) = head.append(&late, &mut shared, 0, |_, _| {});
         if heads.open.samples == 0 {
             heads.open.opened_ms = record.time.future_from_ms;
@@ -85,6 +87,14 @@ impl State {
             let number = heads.frozen.number;
             self.clear_head(number);
         }
+    }
+
+    /// Returns the tenant's late heads that have samples, the newest first.
+    pub(super) fn late_heads_of(&self, tenant: &TenantId) -> Vec<&Head> {
+        let in_use = self.late.get(tenant).into_iter().flat_map(LateHeads::in_use);
+        let mut heads: Vec<&Head> = in_use.map(|late| &self.heads[late.number as usize]).collect();
+        heads.reverse();
+        heads
     }
 
     fn late_head(&self, tenant: &TenantId, generation: u64) -> Option<&Head> {

@@ -114,7 +114,7 @@ impl Partition {
         Some(LargestMetric { tenant: head.tenant().clone(), metric: metric.to_owned(), label: label.to_owned() })
     }
 
-    /// Returns whether the tenant's head has each of the series, which are given as canonical label bytes. With
+    /// Returns whether the tenant's heads have each of the series, which are given as canonical label bytes. With
     /// `counts_released`, it also has those that were released because they were silent.
     pub fn has_series<'a>(
         &self,
@@ -123,10 +123,11 @@ impl Partition {
         counts_released: bool,
     ) -> Vec<bool> {
         let state = self.state.read();
-        let head = state.head(tenant);
+        let mut heads = state.late_heads_of(tenant);
+        heads.extend(state.head(tenant));
         let has = |head: &Head, labels: &[u8]| {
             head.index().find(labels).is_some() || (counts_released && head.has_released_silent(labels))
         };
-        series.map(|labels| head.is_some_and(|head| has(head, labels))).collect()
+        series.map(|labels| heads.iter().any(|head| has(head, labels))).collect()
     }
 }

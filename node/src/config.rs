@@ -192,14 +192,14 @@ pub(crate) fn stale_series_threshold(loaded: &Loaded) -> f64 {
 }
 
 /// Returns the out-of-order window of a configuration.
-pub(crate) fn out_of_order_window(loaded: &Loaded) -> Duration {
+pub(crate) fn out_of_order_window(loaded: &Loaded, flags: &ServerFlags) -> Duration {
     loaded
         .config
         .storage
         .tsdb
         .as_ref()
         .and_then(|tsdb| tsdb.out_of_order_time_window)
-        .unwrap_or(source::OUT_OF_ORDER_WINDOW_DEFAULT)
+        .unwrap_or(flags.out_of_order_window_default)
         .as_std()
 }
 
@@ -305,7 +305,7 @@ impl App {
 
         self.remote_read_clients.stores.set(stores);
         self.query_logs.apply(&self.engine, query_log);
-        self.node.router().set_out_of_order_window(out_of_order_window(&loaded));
+        self.node.router().set_out_of_order_window(out_of_order_window(&loaded, &self.flags));
         self.node.router().set_stale_series_threshold(stale_series_threshold(&loaded));
         self.node.retention().apply(&loaded.config);
         self.engine.set_subquery_step(loaded.config.global.evaluation_interval.as_std());

@@ -29,6 +29,7 @@ use std::time::Duration;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_alerting::remote_alertmanagers;
 use pharos_authority::RecoveryKey;
+use pharos_config::PromDuration;
 use pharos_query::Resolution;
 use pharos_replica::config::NodeConfig;
 use pharos_rules::restore::OutageOptions;
@@ -100,6 +101,8 @@ pub struct ServerFlags {
     /// `None` if no other origin may read responses.
     pub web_cors_origin: Option<regex::Regex>,
     pub node: NodeConfig,
+    /// The out-of-order window of a configuration that sets none.
+    pub out_of_order_window_default: PromDuration,
     pub remote_read: ReadLimits,
     pub query_lookback: Duration,
     pub query_resolution: Resolution,
@@ -277,6 +280,7 @@ impl ServerFlags {
             web_page_title: texts["web.page-title"].clone(),
             web_cors_origin: read.origin("web.cors.origin")?,
             node: node::read_node(&read, &chosen.features)?,
+            out_of_order_window_default: PromDuration::from_secs(24 * 3600),
             remote_read: ReadLimits {
                 samples_max: Some(read.number("storage.remote.read-sample-limit", 0)?).filter(|max| *max > 0),
                 concurrent_max: Some(read.number("storage.remote.read-concurrent-limit", 0)?).filter(|max| *max > 0),

@@ -204,7 +204,7 @@ async fn start_app(
 /// Applies the settings that must be in effect before the first sample arrives. Returns the version of the limits.
 fn configure_store(node: &Arc<Node>, flags: &ServerFlags, loaded: &Loaded, documents: &Documents) -> AppliedVersion {
     log::set_level(&loaded.config.runtime.log_level);
-    node.router().set_out_of_order_window(config::out_of_order_window(loaded));
+    node.router().set_out_of_order_window(config::out_of_order_window(loaded, flags));
     node.router().set_stale_series_threshold(config::stale_series_threshold(loaded));
 
     let limits = AppliedVersion::default();

@@ -77,7 +77,7 @@ fn samples_sent_twice_are_stored_once() {
 
 #[test]
 fn late_samples_within_the_window_are_kept_in_order() {
-    let node = Node::start(NO_SCRAPES, &[]);
+    let node = Node::start("storage: {tsdb: {out_of_order_time_window: 1h}}\n", &[]);
     let now = now_ms();
     assert_eq!(node.write(&[(&[("__name__", "late")], &[(now, 3.0)])]).0, 204);
     assert_eq!(node.write(&[(&[("__name__", "late")], &[(now - 60_000, 1.0)])]).0, 204);

@@ -38,7 +38,8 @@ pub fn metric(node: &Node, name: &str) -> f64 {
 fn a_wider_window_admits_samples_of_sealed_blocks_and_they_are_forwarded() {
     let destination = Node::start(&window("1d"), &[]);
     let forwarding = remote_write::config(&destination, "");
-    let mut node = Node::start(&forwarding, &["--storage.seal-interval=2m", "--web.enable-lifecycle"]);
+    let mut node =
+        Node::start(&(forwarding.clone() + &window("1h")), &["--storage.seal-interval=2m", "--web.enable-lifecycle"]);
     let start_ms = minute_ago(5 * HOUR_MS);
     assert_eq!(write(&node, "a", every_minute(start_ms, 300)).0, 204);
     eventually("blocks are sealed", || node.data_files() >= 5);
@@ -74,7 +75,7 @@ fn a_wide_window_does_not_delay_sealing() {
 
 #[test]
 fn a_request_is_not_judged_against_itself() {
-    let node = Node::start(NO_SCRAPES, &[]);
+    let node = Node::start(&window("1h"), &[]);
     let start_ms = minute_ago(24 * HOUR_MS);
     let samples: Vec<_> = (0..24 * 240).map(|at| (start_ms + at * 15_000, 1.0)).collect();
     let sites: Vec<_> = (0..20).map(|site| site.to_string()).collect();
@@ -95,7 +96,7 @@ fn a_request_is_not_judged_against_itself() {
 fn the_status_shows_the_window_in_effect() {
     let node = Node::start(NO_SCRAPES, &["--web.enable-lifecycle"]);
     let shown = || node.data("/api/v1/status/config")["yaml"].as_str().unwrap().to_owned();
-    assert!(shown().contains("outofordertimewindow: 3600000\n    out_of_order_time_window: 1h\n"), "{}", shown());
+    assert!(shown().contains("outofordertimewindow: 86400000\n    out_of_order_time_window: 1d\n"), "{}", shown());
     node.reconfigure(&window("0s"));
     assert!(shown().contains("outofordertimewindow: 0\n"), "{}", shown());
 }

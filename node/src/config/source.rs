@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use pharos_cluster::meta::Documents;
-use pharos_config::{ConfigError, ConfigText, Defaults, Loaded, PromDuration, load_text, load_with};
+use pharos_config::{ConfigError, ConfigText, Defaults, Loaded, load_text, load_with};
 use pharos_fs::Disk;
 use pharos_http_client::{check_clients, check_clients_and_credentials};
 use pharos_ingest::scrape::check::check_files;
@@ -21,7 +21,6 @@ use crate::write::scraping::client_context;
 
 /// The name of the document that holds the whole configuration for all nodes.
 pub const CONFIG_DOCUMENT: &str = "prometheus.yml";
-pub(super) const OUT_OF_ORDER_WINDOW_DEFAULT: PromDuration = PromDuration::from_secs(3600);
 
 /// The origin of a configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,7 +141,7 @@ fn defaults(flags: &ServerFlags) -> Defaults {
         protobuf_first: flags.reads_starts(),
         log_level: flags.log_level.clone(),
         retention: pharos_maintenance::retention::retention_of_flags(&flags.node),
-        out_of_order_window: Some(OUT_OF_ORDER_WINDOW_DEFAULT),
+        out_of_order_window: Some(flags.out_of_order_window_default),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Decides where a node listens and who may push to it, as far as the command line leaves that open.
 
 use clap::ArgMatches;
+use pharos_config::PromDuration;
 
 use super::table::{FLAGS, LISTEN_ADDRESS};
 use super::{FlagError, FlagValues, ServerFlags, is_given};
@@ -27,6 +28,8 @@ impl ServerFlags {
         let mut flags = Self::with_defaults(matches, defaults)?;
         flags.node.has_default_retention |= flags.node.cluster.is_none();
         flags.listen_on_all_interfaces(matches);
+        // Prometheus refuses a sample that is more than an hour behind.
+        flags.out_of_order_window_default = PromDuration::from_secs(3600);
 
         // Imports stay open to known clients, because they bring the history of the replaced Prometheus.
         for senders in [&mut flags.web_remote_write, &mut flags.web_otlp] {

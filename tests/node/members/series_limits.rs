@@ -12,7 +12,7 @@ const LIMITS: &str = "tenants:
   skewed: {max_global_series_per_user: 200}
   burst: {max_global_series_per_user: 300}
   wide: {max_global_series_per_metric: 20}
-  late: {out_of_order_time_window: 1d}
+  late: {out_of_order_time_window: 2d}
   strict: {out_of_order_time_window: 0s}
 ";
 
@@ -80,7 +80,8 @@ fn series_limits_hold_across_nodes_and_partitions_and_spare_existing_series() {
     let series = stats(&nodes[0], "burst")["numSeries"].as_u64().unwrap();
     assert!((300..=500).contains(&series), "each other node adds at most its share: {series}");
 
-    for (tenant, minutes, status) in [("late", 90, 204), ("usual", 90, 400), ("usual", 1, 204), ("strict", 1, 400)] {
+    for (tenant, minutes, status) in [("late", 1500, 204), ("usual", 1500, 400), ("usual", 1, 204), ("strict", 1, 400)]
+    {
         assert_eq!([ts, ts - minutes * 60_000].map(|ts| write(&nodes[0], tenant, "m", 0..1, 1, ts).0), [204, status]);
     }
 

@@ -6,6 +6,9 @@ use pharos_rules::late_sources::LateSources;
 
 use crate::Node;
 
+/// The alerts of a sender that is dead must end, however late its samples may still arrive.
+const HOLD_MAX_MS: i64 = 3_600_000;
+
 impl Node {
     /// Returns the sources that a query at `read_ms` may lack, or `None` if the tenant has no `source_label`.
     pub(crate) async fn late_sources(&self, tenant: &TenantId, read_ms: TimestampMs) -> Option<LateSources> {
@@ -19,7 +22,7 @@ impl Node {
         Some(LateSources {
             label: settings.label,
             missing_from: sources.as_deref().map(missing_from),
-            holds_from_ms: now_ms.saturating_sub(self.router().window_ms_of(tenant)),
+            holds_from_ms: now_ms.saturating_sub(self.router().window_ms_of(tenant).min(HOLD_MAX_MS)),
         })
     }
 }

@@ -18,6 +18,14 @@ pub fn remote_write_in_dry_run(flags: &ServerFlags, config: &Config) -> Option<&
     )
 }
 
+/// Returns a warning if the storage path is on NFS.
+pub(crate) fn storage_on_nfs(storage_path: &Path) -> Option<String> {
+    let is_nfs = rustix::fs::statfs(storage_path).is_ok_and(|found| found.f_type == rustix::fs::NFS_SUPER_MAGIC);
+    is_nfs.then(|| {
+        "The storage path is on NFS, whose locks and failures can corrupt the WAL. Move it to a local disk. Only --object-store may be on NFS.".to_owned()
+    })
+}
+
 /// Returns the URL for a command on this machine. The host name does not lead to a node that listens on one address.
 pub(crate) fn own_url(flags: &ServerFlags, external: &ExternalAddress) -> String {
     let is_any = |host: &str| {

@@ -217,7 +217,9 @@ fn configure_store(node: &Arc<Node>, flags: &ServerFlags, loaded: &Loaded, docum
 fn add_notices(flags: &mut ServerFlags, address: &ExternalAddress) -> Option<String> {
     let prometheus_data = notices::prometheus_data(&flags.node.storage_path, &notices::own_url(flags, address));
     let dry_run = flags.alertmanager.is_dry_run.then(|| notices::DRY_RUN.to_owned());
-    for notice in prometheus_data.clone().into_iter().chain(dry_run) {
+    for notice in
+        prometheus_data.clone().into_iter().chain(dry_run).chain(notices::storage_on_nfs(&flags.node.storage_path))
+    {
         tracing::warn!("{notice}");
         flags.warnings.push(notice);
     }

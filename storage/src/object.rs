@@ -380,6 +380,20 @@ impl Bucket {
         Ok(listed.into_iter().map(|meta| (key(meta.location), meta.size)).collect())
     }
 
+    /// Makes the next look at an object see what other machines have done. An NFS client remembers for up to a minute that
+    /// a name is missing, unless its directory is opened.
+    pub(crate) async fn revalidate(&self, key: &str) -> Result<(), ObjectError> {
+        let Some(LocalRoot { dir, files }) = self.local.clone() else { return Ok(()) };
+        let path = dir.join(self.path(key)?.as_ref());
+        let work = move || {
+            // The directory may be missing too. Any other failure shows in the look that follows.
+            let mut folders = path.ancestors().skip(1).take_while(|folder| folder.starts_with(&dir));
+            folders.any(|folder| files.list(folder).is_ok())
+        };
+        let _ = pharos_blocking::spawn(work).await;
+        Ok(())
+    }
+
     /// Syncs the file of a local object and its parent directories, which may be new.
     async fn sync(&self, key: &str) -> Result<(), ObjectError> {
         let Some(LocalRoot { dir, files }) = self.local.clone() else { return Ok(()) };

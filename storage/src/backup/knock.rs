@@ -26,6 +26,7 @@ impl Knock {
     }
 
     pub async fn is_pending(&self) -> Result<bool, ObjectError> {
+        self.bucket.revalidate(&self.key).await?;
         self.bucket.exists(&self.key).await
     }
 
@@ -72,6 +73,7 @@ impl NodeKnock {
     /// All survivors knock for the same node, and some stores accept only one write a second to a key. A knock is
     /// therefore written only if none is pending, so the caller needs [`Self::probe`] to know that the store takes writes.
     pub async fn ask(&self) -> Result<KnockResponse, ObjectError> {
+        self.knock.bucket.revalidate(&self.response_key).await?;
         let response = self.knock.bucket.get_optional(&self.response_key).await?;
         if !self.knock.is_pending().await?
             && let Err(refusal) = self.knock.send().await

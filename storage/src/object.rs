@@ -41,7 +41,7 @@ use std::hash::Hash;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -149,6 +149,8 @@ pub struct Bucket {
     takeovers: Arc<AtomicU64>,
     /// The count of give-backs in the claim as this process last read it. It is `u64::MAX` until then.
     given_back: Arc<AtomicU64>,
+    /// Whether the store has refused a conditional write as not implemented.
+    refuses_conditions: Arc<AtomicBool>,
     is_read_only: bool,
     pub(crate) metrics: ObjectMetrics,
 }
@@ -185,6 +187,7 @@ impl Bucket {
             owner: None,
             takeovers: Arc::default(),
             given_back: Arc::new(AtomicU64::new(u64::MAX)),
+            refuses_conditions: Arc::default(),
             is_read_only: false,
             metrics,
         }
@@ -310,6 +313,10 @@ impl Bucket {
 
     /// Writes an object unless its key already exists. The object is durable when this returns [`PutOutcome::New`].
     pub async fn create(&self, key: &str, bytes: Bytes) -> Result<PutOutcome, ObjectError> {
+        if self.refuses_conditions.load(Ordering::Relaxed) {
+            return self.put_if_missing(key, bytes).await;
+        }
+
         let mut pause = CONFLICT_PAUSE;
         let mut may_be_ours = false;
         for _ in 0..CONFLICTS_MAX {
@@ -318,6 +325,10 @@ impl Bucket {
             match &put {
                 // S3 also returns this (409) while another client is writing the key, and that write may still fail.
                 Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {}
+                Err(error) if !self.is_local() && is_not_implemented(error) => {
+                    self.refuses_conditions.store(true, Ordering::Relaxed);
+                    return self.put_if_missing(key, bytes).await;
+                }
                 // The response may have been lost. The client does not retry non-idempotent requests by itself.
                 Err(object_store::Error::Generic { .. }) if !self.is_local() && !may_be_ours => may_be_ours = true,
                 _ => {
@@ -340,6 +351,15 @@ impl Bucket {
             pause *= 2;
         }
         Err(ObjectError::Conflict { key: key.to_owned() })
+    }
+
+    /// Stands in for a conditional write, so that a cluster which has moved to a store without them keeps shipping and
+    /// sealing. It is at least as safe as a store that ignores the condition.
+    async fn put_if_missing(&self, key: &str, bytes: Bytes) -> Result<PutOutcome, ObjectError> {
+        if self.exists(key).await? {
+            return Ok(PutOutcome::Existed);
+        }
+        self.put_small(key, bytes).await.map(|()| PutOutcome::New)
     }
 
     /// Starts writing an object of unknown size.
@@ -422,6 +442,12 @@ impl Bucket {
             source => ObjectError::Store { key: key.to_owned(), source: redacted(source) },
         })
     }
+}
+
+/// `object_store` has no error variant for the status 501 or the code `NotImplemented` of a store.
+fn is_not_implemented(error: &object_store::Error) -> bool {
+    let text = with_causes(error);
+    text.contains("501 Not Implemented") || text.contains("<Code>NotImplemented</Code>")
 }
 
 /// Turns a listed name back into a key. Of the characters in keys, [`Path`] escapes only the `*` of a tenant ID.

@@ -1,16 +1,18 @@
 """How a node addresses its bucket, and which failures of the store it outlasts."""
 
 import pytest
-from mocks import CLAIM, ONE_PARTITION, STATIC_KEYS, Response, Store, environment, mock_fixture, starts  # noqa: F401
+from mocks import CLAIM, ONE_PARTITION, STATIC_KEYS, ListedStore, Response, Store, environment, mock_fixture, starts  # noqa: F401
+from samples import ADMIN, QUICK_SEALS, SEAL_DELAY, START, metric, push_document, series, write
+from servers import eventually
 
 SLOW_DOWN = "<Error><Key>p/v1/cluster.json</Key><Code>SlowDown</Code><Message>Please reduce your request rate.</Message></Error>"
 
 
 @pytest.fixture
 def node(group, pharos):
-    def start(cloud, **variables):
+    def start(cloud, *flags, **variables):
         variables = environment(group.folder, cloud, **STATIC_KEYS, **variables)
-        return group.pharos(pharos, ONE_PARTITION, "--object-store=s3://right/p", environment=variables)
+        return group.pharos(pharos, ONE_PARTITION, "--object-store=s3://right/p", *flags, environment=variables)
 
     return start
 
@@ -83,3 +85,29 @@ def test_a_resumed_download_that_starts_at_another_offset_is_not_used(node, mock
     starts(node(mock(respond)))
     assert reads[1].headers["Range"].startswith("bytes=10-")
     assert store.objects[CLAIM] == claim
+
+
+def test_a_cluster_keeps_writing_to_a_store_that_has_begun_to_refuse_conditions(node, mock):
+    """The release was ready, but did not back up its state."""
+    store, refused = ListedStore(), []
+
+    def respond(request):
+        if refused and request.headers["If-None-Match"]:
+            return Response(501, "<Error><Code>NotImplemented</Code></Error>")
+        return store(request)
+
+    cloud = mock(respond)
+    server = node(cloud, ADMIN, QUICK_SEALS).ready()
+    server.kill()
+    refused.append(True)
+    server.start()
+
+    write(server.ready(), series("m", [START, START + SEAL_DELAY + 60_000]))
+    push_document(server, "limits.yml", "default: {series_limit: 12345}")
+    eventually("the block is sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 1, 30)
+    eventually("the document is backed up", lambda: any(b"12345}" in it for it in store.objects.copy().values()), 30)
+
+    store.objects.clear()
+    server.kill()
+    assert not starts(node(cloud))
+    assert CLAIM not in store.objects

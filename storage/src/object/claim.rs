@@ -3,6 +3,8 @@
 //! Two clusters that shared a store would overwrite each other's manifests. So would a node that lost its disk and
 //! bootstrapped a new cluster.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use futures::TryStreamExt;
 use pharos_model::causes::with_causes;
@@ -36,7 +38,7 @@ pub enum ClaimError {
     #[error("the cluster is still being restored from the object store: start this node again")]
     Restoring,
     #[error(
-        "the object store ignores `If-None-Match: *` and overwrites objects, so two clusters could claim it at once: use one with conditional writes"
+        "the object store ignores or refuses `If-None-Match: *`, so two clusters could claim it at once: use one with conditional writes"
     )]
     Unconditional,
     #[error("a conditional write (`If-None-Match: *`) to the object store failed, and not every store supports them")]
@@ -127,7 +129,7 @@ impl Bucket {
             Ok(claim) if !claim.restoring_from.is_empty() => Err(ClaimError::Restoring),
             Ok(claim) if !claim.mark.is_empty() => {
                 self.note_give_back(&claim);
-                // The store is already claimed and nothing else needs conditional writes, so a warning is enough.
+                // The store is already claimed, and all other writes work without their conditions, so a warning is enough.
                 if let Ok(false) = self.supports_conditional_writes(found).await {
                     warn!(
                         "the object store has no conditional writes: a second cluster that starts on it at the same time would not be detected"
@@ -184,7 +186,11 @@ impl Bucket {
 
     /// Returns whether the store honors conditional writes. `claim` is the current content of the claim object.
     async fn supports_conditional_writes(&self, claim: Bytes) -> Result<bool, ObjectError> {
-        Ok(self.is_local() || self.create(CLAIM_KEY, claim).await? == PutOutcome::Existed)
+        if self.is_local() {
+            return Ok(true);
+        }
+        let outcome = self.create(CLAIM_KEY, claim).await?;
+        Ok(outcome == PutOutcome::Existed && !self.refuses_conditions.load(Ordering::Relaxed))
     }
 }
 

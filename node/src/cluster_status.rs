@@ -13,7 +13,7 @@ use pharos_cluster::node::{PartitionRestart, RestartError};
 use pharos_cluster::status::{ClusterStatus, PartitionState};
 use pharos_gossip::Gossip;
 use pharos_maintenance::open_error::OpenError;
-use pharos_model::{NodeId, PartitionId};
+use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::peers::client;
 use pharos_replica::{empty_message, peer_request};
@@ -37,6 +37,11 @@ impl Node {
     /// Returns the client of the metadata group.
     pub fn meta(&self) -> &MetaClient {
         self.cluster.meta()
+    }
+
+    /// Returns whether every member understands the feature.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.cluster.supports(feature)
     }
 
     /// Returns the current cluster status. A standalone node is reported as the leader of all partitions.

@@ -117,7 +117,15 @@ async fn start_app(
     let connections_max = process.connections.limit;
     let ingestion =
         Box::pin(Ingestion::start(&store, &flags, &config.loaded, address.clone(), connections_max)).await?;
-    let rule_store = rule_store(&store, &queries, &ingestion);
+    let auth = Authenticator::new(
+        node.meta().documents(),
+        flags.auth_required,
+        files.operator_token,
+        node.client_context(),
+        registry,
+    )?;
+    let auth = Arc::new(auth);
+    let rule_store = rule_store(&store, &queries, &ingestion, &auth);
     let inputs = AlertingInputs {
         store: &store,
         flags: &flags,
@@ -134,20 +142,13 @@ async fn start_app(
     config_metrics.show(&config);
     config::publish(&config, node);
 
-    let auth = Authenticator::new(
-        node.meta().documents(),
-        flags.auth_required,
-        files.operator_token,
-        node.client_context(),
-        registry,
-    )?;
     let sweeper = ingestion.scraping.sweeper();
     let scrape_setup = ingestion.scraping.setup();
     let app = App::new(Services {
         backtests: BacktestGate::register(registry)?,
         parser_options: parser_options(|name| flags.feature(name)),
         otlp: RwLock::new(otlp::settings(&flags, &config.loaded.config.otlp)),
-        auth: Arc::new(auth),
+        auth,
         flags,
         prometheus_data,
         started_ms: process.started_ms,
@@ -227,7 +228,7 @@ fn add_notices(flags: &mut ServerFlags, address: &ExternalAddress) -> Option<Str
 }
 
 /// Returns what the rules of the tenant `anonymous` read and write. The other users of rules derive theirs from it.
-fn rule_store(store: &OpenStore, queries: &Queries, ingestion: &Ingestion) -> ClusterStore {
+fn rule_store(store: &OpenStore, queries: &Queries, ingestion: &Ingestion, auth: &Arc<Authenticator>) -> ClusterStore {
     ClusterStore {
         engine: queries.engine.clone(),
         node: store.node.clone(),
@@ -235,6 +236,8 @@ fn rule_store(store: &OpenStore, queries: &Queries, ingestion: &Ingestion) -> Cl
         tenant: TenantId::anonymous(),
         memory: store.memory.clone(),
         sources: None,
+        auth: Some(Arc::clone(auth)),
+        source_access: None,
         shared_scans: None,
         origin: None,
         parsed: Arc::default(),

@@ -45,10 +45,13 @@ class Login:
         assert status == 200, body
         return json.loads(body)
 
-    def ask(self, claims, path, tenant=""):
+    def token(self, claims):
         claims = {"iss": self.provider.url, "aud": "pharos", "sub": "someone", "exp": int(time.time()) + 600, **claims}
         signed = ".".join(encoded(json.dumps(part).encode()) for part in [{"alg": "RS256", "kid": "1"}, claims])
-        token = f"{signed}.{encoded(self.openssl('dgst', '-sha256', '-sign', self.key, text=signed))}"
+        return f"{signed}.{encoded(self.openssl('dgst', '-sha256', '-sign', self.key, text=signed))}"
+
+    def ask(self, claims, path, tenant=""):
+        token = self.token(claims)
         status, body = self.node.ask("GET", path, headers={"Authorization": f"Bearer {token}", "X-Scope-OrgID": tenant})
         return status, json.loads(body)
 

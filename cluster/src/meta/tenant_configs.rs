@@ -48,6 +48,9 @@ pub struct StoredGroup {
     /// protocol version 7, which so keep their timing.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub default_delay_ms: i64,
+    /// Who has let the group read other tenants. It is empty if no policy was enforced, or before protocol version 11.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub author: String,
 }
 
 fn is_zero(number: &i64) -> bool {
@@ -156,7 +159,8 @@ impl TenantConfig {
     }
 
     fn bytes(&self) -> usize {
-        let rules: usize = self.groups().map(|(.., group)| GROUP_OVERHEAD_BYTES + group.content.len()).sum();
+        let rules: usize =
+            self.groups().map(|(.., group)| GROUP_OVERHEAD_BYTES + group.content.len() + group.author.len()).sum();
         rules + self.alertmanager.as_deref().map_or(0, str::len) + self.silences.bytes()
     }
 

@@ -42,4 +42,6 @@ features! {
     TenantPatterns = 11,
     /// The versions of documents name their authors.
     DocumentAuthors = 11,
+    /// An uploaded rule group that reads other tenants names its author.
+    RuleAuthors = 11,
 }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a node whose copy of the document is invalid accepts only the token of `--auth.operator-token-file`.
 
+mod author;
 mod expiry;
 mod grant_entry;
 mod granted_tenants;

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use pharos_config::OneOrMany;
 use pharos_model::TimestampMs;
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 use self::claim_grants::{ClaimGrants, RuleEntry};
 use self::claims::ClaimRules;
@@ -66,7 +67,17 @@ struct Provider {
     keys: Arc<KeyCache>,
 }
 
+/// Returns the claims of a JWT without verifying it.
+pub(super) fn claims_of(token: &str) -> Option<Map<String, Value>> {
+    Jwt::parse(token).ok()?.claims.as_object().cloned()
+}
+
 impl Providers {
+    /// Returns what claims that were verified earlier grant now, or `None` if their issuer is no longer trusted.
+    pub(super) fn identity_of(&self, claims: &Value) -> Option<Identity> {
+        Some(self.by_issuer.get(claims["iss"].as_str()?)?.rules.identity(claims))
+    }
+
     pub(super) fn add(&mut self, entry: ProviderEntry) -> Result<(), String> {
         let issuer = entry.issuer.clone();
         let provider =

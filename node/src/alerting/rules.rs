@@ -2,6 +2,7 @@
 
 mod outage_reads;
 pub(crate) mod shared;
+mod source_access;
 mod store;
 
 #[cfg(test)]

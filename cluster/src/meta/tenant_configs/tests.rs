@@ -3,7 +3,8 @@ use crate::meta::command::CommandResult;
 use crate::meta::state::State;
 
 fn put(configs: &mut TenantConfigs, tenant: usize, name: &str, bytes: usize, groups_max: Option<usize>) -> bool {
-    let group = StoredGroup { interval_ms: 1, content: "x".repeat(bytes).into(), default_delay_ms: 0 };
+    let group =
+        StoredGroup { interval_ms: 1, content: "x".repeat(bytes).into(), default_delay_ms: 0, author: String::new() };
     let change = TenantChange::PutGroup { namespace: "n".to_owned(), name: name.to_owned(), group, groups_max };
     configs.change(tenant.to_string(), change, 1).is_ok()
 }
@@ -53,7 +54,7 @@ fn a_group_of_version_7_has_no_default_delay() {
         (r#"{"interval_ms":1,"content":"x"}"#, 0),
         (r#"{"interval_ms":1,"content":"x","default_delay_ms":60000}"#, 60_000),
     ] {
-        let group = StoredGroup { interval_ms: 1, content: "x".into(), default_delay_ms };
+        let group = StoredGroup { interval_ms: 1, content: "x".into(), default_delay_ms, author: String::new() };
         assert_eq!(serde_json::from_str::<StoredGroup>(json).unwrap(), group);
         assert_eq!(serde_json::to_string(&group).unwrap(), json);
     }

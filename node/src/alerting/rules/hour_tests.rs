@@ -193,6 +193,8 @@ impl Bench {
             tenant: TenantId::anonymous(),
             memory,
             sources: None,
+            auth: None,
+            source_access: None,
             shared_scans: None,
             origin: None,
             parsed: Arc::default(),

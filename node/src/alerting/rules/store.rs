@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use pharos_alerting::budget::{Account, Use};
 use pharos_append::{FreshSample, RejectReason, SampleBatch, SamplePosition, Sink};
+use pharos_auth::Authenticator;
 use pharos_ingest::receive::Receiver;
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::histogram::packed::PackedHistogram;
@@ -28,6 +29,7 @@ use pharos_rules::late_sources::LateSources;
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
 
 use super::outage_reads::OutageReads;
+use super::source_access::SourceAccess;
 use crate::read::index_query::abandoned;
 use crate::{IndexRequest, Newest, NewestValue, Node, dropping};
 
@@ -47,6 +49,9 @@ pub struct ClusterStore {
     pub tenant: TenantId,
     /// The tenants that the group's queries read instead of `tenant`.
     pub sources: Option<ReadScope>,
+    /// What decides whether the group may still read those. Only a store without uploaded rules may lack `auth`.
+    pub auth: Option<Arc<Authenticator>>,
+    pub source_access: Option<Arc<SourceAccess>>,
     /// The memory budget that reads of earlier samples are charged to.
     pub memory: MemoryBudget,
     /// The scans that are shared by rules which are evaluated together.
@@ -87,6 +92,7 @@ impl Store for ClusterStore {
         let parsed = group.rules.iter().filter(|_| !self.has_uploaded_rules()).filter_map(parse);
 
         let sources = ReadScope::new(group.source_tenants.iter().cloned().map(Into::into).collect());
+        let source_access = self.auth.as_ref().and_then(|auth| SourceAccess::of_group(auth, &self.tenant, configured));
         let partition =
             partition::of_rule_group(&self.tenant, file_key, &group.name, self.node.cluster.cluster().partitions);
         let interval = Duration::from_millis(interval_ms.unsigned_abs());
@@ -94,6 +100,7 @@ impl Store for ClusterStore {
             // An emergency evaluation does not follow the leaderships.
             group_cost: self.outage_reads.is_none().then(|| self.costs.add_group(partition, interval)),
             sources,
+            source_access: source_access.map(Arc::new),
             origin: Some(Arc::new(origin)),
             parsed: Arc::new(parsed.collect()),
             alert_account: Some(Arc::new(self.node.alert_budget.account(self.tenant.as_str(), Use::Rules))),
@@ -220,6 +227,10 @@ impl ClusterStore {
         expression: &str,
         at: TimestampMs,
     ) -> Result<RuleInput, String> {
+        if let Some(access) = &self.source_access {
+            access.check(&self.node)?;
+        }
+
         let shared_scans = self.shared_scans.clone();
         let origin = self.origin.clone();
         let source = outage.map(|outage| self.node.source_during(&outage));

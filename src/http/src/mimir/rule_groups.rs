@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use pharos_cluster::meta::{StoredGroup, TenantChange};
 use pharos_model::labels::quote;
 use pharos_node::tenants::{INTERVAL_MS_DEFAULT, check_names};
@@ -39,6 +39,7 @@ pub(super) async fn set(
     store: ConfigStore,
     Path(namespace): Path<String>,
     authorized: Authorized,
+    headers: HeaderMap,
     body: Body,
 ) -> HandlerResult {
     let SingleGroup { group: parsed, canonical } =
@@ -62,7 +63,8 @@ pub(super) async fn set(
     // The metadata checks the count again, because requests may be concurrent.
     let groups_max = limits.of(tenant).ruler_max_rule_groups_per_tenant.filter(|max| *max > 0);
     let default_delay_ms = tenants.default_delay_ms(&config, &namespace, &name);
-    let group = StoredGroup { interval_ms, content: canonical.into(), default_delay_ms };
+    let author = source_tenants::author(&store, authorized.caller(), &headers, &parsed.source_tenants);
+    let group = StoredGroup { interval_ms, content: canonical.into(), default_delay_ms, author };
     accept(&store, TenantChange::PutGroup { namespace, name, group, groups_max }).await
 }
 

@@ -1,9 +1,11 @@
 //! Decides whether the author of a rule group may make it read other tenants.
 
-use pharos_auth::{Identity, Requirement};
-use pharos_model::TenantId;
+use http::HeaderMap;
+use pharos_auth::{AuthState, Credentials, Identity, Requirement};
+use pharos_model::{Feature, TenantId};
 
 use super::upload::ConfigStore;
+use crate::authorization::credentials::token;
 use crate::error::{ApiError, ErrorType};
 
 /// `author` is `None` without an enforced policy.
@@ -22,4 +24,20 @@ pub(super) fn check(store: &ConfigStore, author: Option<&Identity>, sources: &[T
     Err(ApiError::bad_data(
         "source_tenants needs an enforced auth.yml, or ruler_tenant_federation_enabled in limits.yml",
     ))
+}
+
+/// Returns the author to store with a group that has passed [`check`], so that each evaluation can check it again.
+pub(super) fn author(
+    store: &ConfigStore,
+    caller: Option<&Identity>,
+    headers: &HeaderMap,
+    sources: &[TenantId],
+) -> String {
+    let app = &store.state.app;
+    let is_needed = sources.iter().any(|source| *source != store.tenant) && app.node.supports(Feature::RuleAuthors);
+    let (Some(caller), AuthState::Policy(policy)) = (caller.filter(|_| is_needed), app.auth.state()) else {
+        return String::new();
+    };
+    let jwt = if let Some(Credentials::Jwt(jwt)) = token(headers) { Some(jwt) } else { None };
+    policy.author(caller, jwt, sources)
 }

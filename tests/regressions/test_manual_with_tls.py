@@ -1,20 +1,34 @@
 """The commands of the manual, as they behave once TLS is on."""
 
 import re
+import socket
 import ssl
 import subprocess
 from contextlib import suppress
 from pathlib import Path
 
+from mocks import Certificate
+from samples import ONE_PARTITION, output, run
+from servers import eventually
+
 MANUAL = Path(__file__).parents[2] / "docs/manual"
 
 
-def test_no_url_of_a_curl_command_has_a_character_that_http2_rejects():
-    """The command that deletes series had quotes in its URL."""
-    text = "\n".join(page.read_text() for page in MANUAL.glob("*.md")).replace("\\\n", " ")
-    urls = re.findall(r"^ *curl .*?'(https?://[^']*)'", text, re.MULTILINE)
-    assert urls
-    assert [url for url in urls if re.search('["<>]', url)] == []
+def test_curl_may_leave_quotes_unescaped_and_clients_of_grpc_still_get_http2(group, pharos):
+    """curl chose HTTP/2, and got PROTOCOL_ERROR."""
+    authority = Certificate(group.folder, "authority")
+    certificate = Certificate(group.folder, "server", authority)
+    web = group.folder / "web.yml"
+    web.write_text(f"tls_server_config: {{cert_file: {certificate.file}, key_file: {certificate.key}}}")
+    server = group.pharos(pharos, ONE_PARTITION, f"--web.config.file={web}")
+    curl = ["curl", "-gsSf", "--noproxy", "*", "--cacert", authority.file]
+    eventually("the node is ready", lambda: run(*curl, f"https://127.0.0.1:{server.port}/-/ready").returncode == 0)
+
+    assert '"success"' in output(*curl, f'https://127.0.0.1:{server.port}/api/v1/query?query=up{{job="old"}}>0')
+    context = ssl.create_default_context(cafile=authority.file)
+    context.set_alpn_protocols(["h2"])
+    with context.wrap_socket(socket.create_connection(("127.0.0.1", server.port)), server_hostname="127.0.0.1") as connection:
+        assert connection.selected_alpn_protocol() == "h2"
 
 
 def test_the_default_settings_of_python_accept_the_certificates_of_the_manual(tmp_path):

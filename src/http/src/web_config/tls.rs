@@ -217,8 +217,9 @@ impl TlsServerConfig {
         };
 
         let mut server = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
-        server.alpn_protocols = if http2 { vec![b"h2".to_vec()] } else { Vec::new() };
-        server.alpn_protocols.push(b"http/1.1".to_vec());
+        // A client that speaks both gets HTTP/1.1, in which URLs may be long and have unescaped quotes, as in Prometheus.
+        server.alpn_protocols = vec![b"http/1.1".to_vec()];
+        server.alpn_protocols.extend(http2.then(|| b"h2".to_vec()));
         Ok(server)
     }
 

@@ -22,7 +22,7 @@ mod reference_tests;
 mod secured;
 mod table;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -142,6 +142,8 @@ pub struct ServerFlags {
     pub log_format: crate::log::Format,
     /// The effective value of every flag, for the API.
     pub texts: BTreeMap<String, String>,
+    /// The flags that the command line names.
+    pub given: BTreeSet<&'static str>,
     /// Warnings to log once logging is initialized.
     pub warnings: Vec<String>,
 }
@@ -217,6 +219,7 @@ impl ServerFlags {
         let mut flags = Self::from_texts(texts, FLAGS.iter().filter_map(|flag| warning(matches, flag)).collect())?;
         flags.is_query_memory_given =
             FLAGS.iter().any(|flag| flag.name == "query.max-memory" && is_given(matches, flag));
+        flags.given = FLAGS.iter().filter(|flag| is_given(matches, flag)).map(|flag| flag.name).collect();
         flags.apply_default_exposure(matches);
 
         if is_unsaid {
@@ -298,6 +301,7 @@ impl ServerFlags {
             query_memory_bytes_max: read.memory("query.max-memory")?,
             query_total_memory_bytes: read.memory_unless_empty("query.max-total-memory")?,
             is_query_memory_given: false,
+            given: BTreeSet::new(),
             memory_limit_bytes: read.memory_limit("memory.limit")?,
             head_memory_bytes: read.memory_unless_empty("storage.head.max-memory")?,
             alert_memory_bytes: read.memory_unless_empty("alerts.max-memory")?,

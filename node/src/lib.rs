@@ -24,6 +24,7 @@ mod lifecycle;
 mod load_monitor;
 pub mod notices;
 mod open;
+mod protections;
 mod readiness;
 mod shutdown_deadline;
 mod start;

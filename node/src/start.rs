@@ -46,7 +46,9 @@ use crate::load_monitor::LoadMonitor;
 use crate::memory_budget::MemoryWatch;
 use crate::start_error::StartError;
 use crate::write::{otlp, scraping};
-use crate::{App, Node, Services, config, kubernetes, log, notices, parser_options, readiness, self_monitoring};
+use crate::{
+    App, Node, Services, config, kubernetes, log, notices, parser_options, protections, readiness, self_monitoring,
+};
 
 /// The process state that exists before the node is open.
 #[derive(Debug)]
@@ -73,6 +75,7 @@ pub struct ConfigFiles {
 
 impl ConfigFiles {
     pub fn read(flags: &ServerFlags) -> Result<Self, StartError> {
+        protections::check(flags)?;
         let loaded = config::read_file(flags)
             .map_err(|source| StartError::Config { path: flags.config_file.clone(), source })?;
         let rules = rules::read(&loaded, flags, &parser_options(|name| flags.feature(name)))?;
@@ -106,6 +109,9 @@ async fn start_app(
     }
 
     self_monitoring::serve_peers(node, registry);
+    if node.host.has_own_process() {
+        protections::record(&flags);
+    }
 
     let documents = node.meta().documents().latest();
     let (mut config, rule_files) = config::first(&flags, files.loaded, files.rules, node, clock);

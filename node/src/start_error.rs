@@ -11,6 +11,7 @@ use pharos_remote_write::DestinationError;
 use crate::alerting::alertmanager::AlertmanagerConfigError;
 use crate::alerting::rules::RuleFileError;
 use crate::alerting::tenants::TenantsError;
+use crate::protections::MissingProtection;
 
 /// The reason why a node failed to start, or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -19,6 +20,8 @@ pub enum StartError {
     Config { path: PathBuf, source: ConfigError },
     #[error("--auth.operator-token-file={}: {reason}", path.display())]
     OperatorToken { path: PathBuf, reason: String },
+    #[error(transparent)]
+    Protection(#[from] MissingProtection),
     #[error("Error loading rules: {0}")]
     Rules(#[from] RuleFileError),
     #[error(transparent)]

@@ -98,6 +98,8 @@ spec:
             {{- end }}
             {{- if $webSecret }}
             - --web.config.file=/etc/pharos-web/web.yml
+            {{- else }}
+            - --web.config.file=
             {{- end }}
             {{- if (.Values.push).remoteWrite }}
             - --web.enable-remote-write-receiver
@@ -129,6 +131,8 @@ spec:
             - --auth.operator-token-file=/etc/pharos-auth/token
             {{- if (.Values.auth).required }}
             - --auth.required
+            {{- else }}
+            - --no-auth.required
             {{- end }}
             {{- if (.Values.monitors).enabled }}
             - --kubernetes.read-objects

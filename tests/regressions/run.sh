@@ -20,6 +20,13 @@ ignore_without() {
 ignore_without faketime tests/regressions/test_clocks.py
 ignore_without go tests/regressions/test_debug.py::test_profiles_name_the_functions_that_use_cpu_and_memory
 ignore_without helm tests/regressions/test_chart.py
+ignore_without cc tests/regressions/test_shared_directory.py
+for program in helm ip unshare; do
+	ignore_without "$program" tests/regressions/test_shipped_defaults.py
+done
+for file in manual_with_tls omissions source_tenants; do
+	ignore_without openssl "tests/regressions/test_$file.py"
+done
 ignore_without node tests/regressions/test_consul.py
 ignore_without openssl tests/regressions/test_connections.py::test_unfinished_tls_handshakes_do_not_keep_a_probe_out
 ignore_without openssl tests/regressions/test_consul.py

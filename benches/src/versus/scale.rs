@@ -35,7 +35,8 @@ async fn wait_until(what: &str, holds: impl AsyncFn() -> Result<bool>) -> Result
 /// Sends one target to six nodes, and compares their memory before and after the cluster has spread it by itself.
 pub async fn huge_target(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>> {
     const STEADY_ROUNDS: usize = 7;
-    let servers = start_with(root, 6, None, NO_SCRAPES, &["--storage.seal-interval=1m"]).await?;
+    let flags = ["--storage.seal-interval=1m", "--cluster.spread-target-series=250000"];
+    let servers = start_with(root, 6, None, NO_SCRAPES, &flags).await?;
     let fleet = Fleet::of_one_target(series);
     // Each node caches the handles of the series that it receives, so they take turns as behind a load balancer.
     let write = async |round, ts| {

@@ -402,8 +402,8 @@ pub(super) const FLAGS: &[Flag] = &[
     text(
         "cluster.spread-target-series",
         "N",
-        "250000",
-        "Spread a target with this many series over all partitions, in a cluster of more than three nodes. 0 turns this off.",
+        "0",
+        "Spread a target with this many series, such as 250000, over all partitions, in a cluster of more than three nodes. Queries can then see a part of its scrape. 0 turns this off.",
     ),
     text("cluster.name", "NAME", "", "Name of the cluster, the same on all of its nodes."),
     text(

@@ -316,7 +316,7 @@ impl Workload {
     }
 }
 
-/// A cluster spreads a huge target by itself, but only from a block boundary on, which may be hours away.
+/// A cluster can spread a huge target by itself, but only from a block boundary on, which may be hours away.
 fn spread_state_metrics(node: &Server, days_ago: u16) -> Result<()> {
     let start_ms = now_ms()? / BLOCK_MS * BLOCK_MS - i64::from(days_ago) * DAY_MS;
     let mut command = Command::new(Kind::Pharos.program().context(BINARY_MISSING)?);

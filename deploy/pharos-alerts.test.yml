@@ -722,6 +722,20 @@ tests:
             exp_annotations:
               summary: "a is failing to send notifications through email."
               runbook_url: /runbooks#pharosnotificationsfailing
+  - name: a receiver that has recovered pages nobody
+    interval: 1m
+    input_series:
+      - {series: 'alertmanager_notifications_failed_total{job="pharos", instance="a", integration="email"}', values: '0 0 1x20'}
+      - {series: 'pharos_notifications_failing{job="pharos", instance="a"}', values: '0 1 1 0x20'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: PharosNotificationsFailing, exp_alerts: []}
+  - name: the evaluations that a restart has missed are not late
+    interval: 1m
+    input_series:
+      - {series: 'prometheus_rule_group_iterations_missed_total{job="pharos", instance="a", rule_group="g"}', values: '0 0 _ _ 12x10'}
+      - {series: 'process_start_time_seconds{job="pharos", instance="a"}', values: '0 0 _ _ 230x10'}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'ALERTS{alertname="PharosRulesLate"}', exp_samples: []}
   - name: a notification fails every five minutes
     interval: 1m
     input_series:

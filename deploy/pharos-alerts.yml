@@ -345,7 +345,10 @@ groups:
           summary: "Rule evaluations are failing on {{ $labels.instance }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharosrulesfailing"
       - alert: PharosRulesLate
-        expr: sum by (instance, rule_group) (increase(prometheus_rule_group_iterations_missed_total{job="pharos"}[5m])) > 0
+        # After a restart, the evaluations of the downtime count as missed.
+        expr: |
+          sum by (instance, rule_group) (increase(prometheus_rule_group_iterations_missed_total{job="pharos"}[5m])) > 0
+          unless on (instance) changes(process_start_time_seconds{job="pharos"}[15m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -353,7 +356,9 @@ groups:
           runbook_url: "{{ $externalURL }}/runbooks#pharosruleslate"
       - alert: PharosNotificationsFailing
         # The range is 15m because a notification fails once per `group_interval` (5m by default), and nodes take turns sending it.
-        expr: sum by (instance, integration) (rate(alertmanager_notifications_failed_total{job="pharos"}[15m])) > 0
+        expr: |
+          sum by (instance, integration) (rate(alertmanager_notifications_failed_total{job="pharos"}[15m])) > 0
+          unless on (instance) pharos_notifications_failing{job="pharos"} == 0
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -8,6 +8,7 @@
 //! These modules do no I/O. They take events and return commands, and the time and random numbers are passed in.
 
 pub mod decide;
+pub mod last_attempt;
 pub mod notification_log;
 
 pub mod backoff;

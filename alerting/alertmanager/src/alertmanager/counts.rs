@@ -12,6 +12,7 @@ pub struct Counts {
     pub silences: BTreeMap<&'static str, usize>,
     pub groups: usize,
     pub log_entries: usize,
+    pub failing_notifications: usize,
     /// Whether the last write of the notification log failed.
     pub is_log_unwritable: bool,
     pub receivers: usize,
@@ -47,6 +48,7 @@ impl Alertmanager {
                 silences,
                 groups: dispatcher.groups(),
                 log_entries: dispatcher.log().entries(),
+                failing_notifications: dispatcher.failing_notifications(as_of),
                 is_log_unwritable,
                 receivers: config.receivers.len(),
                 integrations: config.receivers.iter().map(|receiver| receiver.integrations.len()).sum(),

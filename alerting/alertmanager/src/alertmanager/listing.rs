@@ -30,8 +30,7 @@ impl Alertmanager {
         Snapshot::new(Sources { active_config: &active_config, templates, external_url, as_of }, firing)
     }
 
-    /// Returns which alerts each receiver was notified of, according to this node. It may take long, like
-    /// [`Self::snapshot`].
+    /// Returns which alerts each receiver was notified of. It may take long, like [`Self::snapshot`].
     pub fn notifications(&self) -> Vec<GroupNotifications> {
         // A group is read in one step, so its alerts are compared with the silences beforehand.
         self.count_muted();
@@ -41,11 +40,6 @@ impl Alertmanager {
             groups.extend(view.dispatcher.group_notifications(&id, view.ctx));
             1 + alerts
         });
-
-        let failed_notifications = self.0.failed_notifications.lock().clone();
-        for receiver in groups.iter_mut().flat_map(|group| &mut group.receivers) {
-            receiver.last_error = failed_notifications.get(&receiver.log_key).map(|failure| failure.message.clone());
-        }
         groups
     }
 

@@ -189,7 +189,7 @@ mod tests {
         let outbox = Outbox::new(peers.clone());
         let alert = json!({"labels": {"a": "x".repeat(LARGE_BYTES)}, "starts_at": 0, "end": "open", "updated_at": 0});
         let alert: Arc<Alert> = serde_json::from_value(alert).unwrap();
-        let notified = [(alert.labels.clone(), NotifiedAlert { alert, renotify: false })].into();
+        let notified = [(alert.labels.clone(), NotifiedAlert { alert, renotify: false, is_unconfirmed: false })].into();
         let entry = Some(Arc::new(Entry { notified, ..Entry::default() }));
         let message = LeaseMessage::Notified(Claim { node: 1, flush: 1, attempt: 1, config_version: 1 });
         for key in ["a", "b", "b", "a"] {

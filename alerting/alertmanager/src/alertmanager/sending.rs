@@ -46,7 +46,6 @@ pub(super) struct FailedNotification {
     /// counted as failed.
     is_rejected: bool,
     reason: FailureReason,
-    pub(super) message: String,
 }
 
 pub(super) fn receivers(senders: Senders) -> BTreeMap<String, Vec<Receiver>> {
@@ -149,9 +148,7 @@ impl Shared {
         }
         let flush = message.idempotency_key.clone();
         let reason = failure.reason;
-        self.failed_notifications
-            .lock()
-            .insert(key.clone(), FailedNotification { flush, is_rejected, reason, message: failure.message.clone() });
+        self.failed_notifications.lock().insert(key.clone(), FailedNotification { flush, is_rejected, reason });
     }
 
     fn count_failed(&self, integration: &'static str, reason: FailureReason) {

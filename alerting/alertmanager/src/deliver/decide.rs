@@ -135,10 +135,12 @@ pub fn decide(group: Group<'_>, integration: Integration, last: Option<&Entry>, 
 fn with(
     mut notified: BTreeMap<LabelSet, NotifiedAlert>,
     alerts: &[&Arc<Alert>],
-    renotify: bool,
+    is_unconfirmed: bool,
 ) -> BTreeMap<LabelSet, NotifiedAlert> {
     // The alerts are sorted, so this takes linear time, unlike inserting them one by one.
-    let added = alerts.iter().map(|alert| (alert.labels.clone(), NotifiedAlert { alert: Arc::clone(alert), renotify }));
+    let added = alerts.iter().map(|alert| {
+        (alert.labels.clone(), NotifiedAlert { alert: Arc::clone(alert), renotify: is_unconfirmed, is_unconfirmed })
+    });
     notified.append(&mut added.collect());
     notified
 }
@@ -218,7 +220,7 @@ impl<'a> Now<'a> {
 }
 
 /// Returns whether a firing alert is in a later firing period than when it was sent.
-fn has_begun_again(alert: &Alert, notified: &Alert) -> bool {
+pub(crate) fn has_begun_again(alert: &Alert, notified: &Alert) -> bool {
     let is_of_rule = alert.end == End::Open;
     let tolerance_ms = if is_of_rule { 0 } else { SAME_START_MS };
     alert.starts_at > notified.starts_at.saturating_add(tolerance_ms)

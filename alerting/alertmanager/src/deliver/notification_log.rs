@@ -10,6 +10,7 @@ use std::sync::Arc;
 use pharos_model::{LabelSet, TimestampMs};
 use serde::{Deserialize, Serialize};
 
+use super::last_attempt::LastAttempt;
 use super::{FlushNumber, NodeId};
 use crate::alerts::Alert;
 
@@ -36,6 +37,12 @@ pub struct Entry {
     pub imported: Option<ImportedAlerts>,
     /// When the entry was written. This is for display and expiry, and does not order entries in a merge.
     pub written_at: TimestampMs,
+    /// When the receiver last accepted a notification. This and `last_attempt` are only shown, so the version vector does
+    /// not cover them, and a merge keeps the later of each.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_at: Option<TimestampMs>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_attempt: Option<LastAttempt>,
 }
 
 /// Imported alerts that a receiver believes to be firing, known only by their hashes. Each is moved to the entry's
@@ -60,6 +67,9 @@ pub struct NotifiedAlert {
     /// since been muted or has restarted, or if it is unknown whether the receiver got it.
     #[serde(rename = "tell_again")]
     pub renotify: bool,
+    /// Whether the receiver has not acknowledged the notification with which the alert was sent. This is only shown.
+    #[serde(rename = "unconfirmed", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unconfirmed: bool,
 }
 
 /// The flush that wrote an entry, and the entry's position among the writes of that flush.
@@ -90,13 +100,14 @@ impl Entry {
             let Some(known) = known(labels) else { return (labels.clone(), notified.clone()) };
             let is_same = *notified.alert == **known;
             let alert = if is_same { known.clone() } else { Arc::new(Alert::clone(&notified.alert).sharing(known)) };
-            (known.labels.clone(), NotifiedAlert { alert, renotify: notified.renotify })
+            (known.labels.clone(), NotifiedAlert { alert, ..*notified })
         };
         Self {
             writes: self.writes.clone(),
             notified: self.notified.iter().map(shared).collect(),
             receiver_data: self.receiver_data.clone(),
             imported: self.imported.clone(),
+            last_attempt: self.last_attempt.clone(),
             ..*self
         }
     }
@@ -110,6 +121,25 @@ impl Entry {
     /// other, and the result holds the alerts that either has sent. A duplicate resolved notification is better than a
     /// missing one.
     pub fn merge(&self, other: &Self) -> Self {
+        Self {
+            accepted_at: self.accepted_at.max(other.accepted_at),
+            last_attempt: self.last_attempt.clone().max(other.last_attempt.clone()),
+            ..self.merge_alerts(other)
+        }
+    }
+
+    /// Records the end of an attempt. It counts as later than the previous one, whatever the clocks of the nodes say.
+    pub fn record_attempt(&mut self, mut attempt: LastAttempt) {
+        if let Some(previous) = &self.last_attempt {
+            attempt.ended_at = attempt.ended_at.max(previous.ended_at.saturating_add(1));
+        }
+        if attempt.error().is_none() {
+            self.accepted_at = Some(attempt.ended_at);
+        }
+        self.last_attempt = Some(attempt);
+    }
+
+    fn merge_alerts(&self, other: &Self) -> Self {
         match (self.follows(other), other.follows(self)) {
             (true, false) => return self.clone(),
             (false, true) => return other.clone(),
@@ -129,6 +159,7 @@ impl Entry {
                 known.alert = notified.alert.clone();
             }
             known.renotify &= notified.renotify;
+            known.is_unconfirmed &= notified.is_unconfirmed;
         }
 
         merged.sent_flush = self.sent_flush.max(other.sent_flush);
@@ -281,7 +312,7 @@ mod tests {
             offsets: Default::default(),
             rule_labels: None,
         };
-        (labels, NotifiedAlert { alert: Arc::new(alert), renotify: false })
+        (labels, NotifiedAlert { alert: Arc::new(alert), renotify: false, is_unconfirmed: false })
     }
 
     fn entry(flush: FlushNumber, jobs: &[&str], written_at: TimestampMs) -> Entry {
@@ -305,6 +336,19 @@ mod tests {
         let new = entry(2, &["b"], 100);
         assert_eq!(old.merge(&new), new);
         assert_eq!(new.merge(&old), new);
+    }
+
+    #[test]
+    fn the_latest_attempt_survives_a_merge_with_any_entry() {
+        let mut failed = entry(1, &["a"], 0);
+        failed.record_attempt(LastAttempt::failed(900, "refused", std::iter::empty()));
+        assert_eq!(entry(2, &[], 0).merge(&failed).last_attempt, failed.last_attempt);
+
+        let mut accepted = failed.clone();
+        accepted.record_attempt(LastAttempt::accepted(100));
+        assert_eq!(accepted.accepted_at, Some(901));
+        assert_eq!(failed.merge(&accepted), accepted);
+        assert_eq!(accepted.merge(&failed), accepted);
     }
 
     #[test]

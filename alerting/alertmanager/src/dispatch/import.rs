@@ -54,6 +54,8 @@ impl Dispatcher {
             receiver_data: one.receiver_data.clone(),
             imported: Some(imported),
             written_at: one.at,
+            accepted_at: Some(one.at),
+            last_attempt: None,
         };
 
         entry.written_by(self.me, ctx.now);
@@ -102,7 +104,10 @@ impl Dispatcher {
             // A group's alerts arrive one at a time, so only this one may be visited.
             let mut added = Entry { written_at: entry.written_at, ..Entry::default() };
             if alert.starts_at <= imported.notified_at || ctx.now <= imported.any_until {
-                added.notified.insert(alert.labels.clone(), NotifiedAlert { alert: alert.clone(), renotify: false });
+                added.notified.insert(
+                    alert.labels.clone(),
+                    NotifiedAlert { alert: alert.clone(), renotify: false, is_unconfirmed: false },
+                );
             }
 
             self.track_notified(&key, &added, ctx);

@@ -6,8 +6,8 @@ use pharos_model::LabelSet;
 use serde::Serialize;
 
 use super::{Context, Dispatcher, GroupId};
-use crate::alerts::{Alert, Annotations};
-use crate::deliver::decide::Decision;
+use crate::alerts::{Alert, Annotations, AsOf};
+use crate::deliver::decide::{Decision, has_begun_again};
 use crate::deliver::notification_log::LogKey;
 use crate::rfc3339::shown;
 
@@ -40,16 +40,27 @@ pub struct ReceiverNotifications {
     /// When the notification log last changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_change: Option<String>,
-    /// Alerts that the receiver believes to be firing.
+    /// When the receiver last accepted a notification from any node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_notified: Option<String>,
+    /// When the latest attempt of any node ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_attempt: Option<String>,
+    /// The alerts that the receiver has acknowledged, and believes to be firing.
     #[serde(rename = "told")]
     pub notified: Vec<ShownAlert>,
+    /// The other firing alerts that are not silenced or inhibited, if the latest attempt has failed to deliver them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<ShownAlert>,
+    /// The rest of them, for which no attempt has ended yet.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub waiting: Vec<ShownAlert>,
     /// The firing alerts of the next notification, on a node that sends none, as in a dry run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub would_notify: Vec<ShownAlert>,
+    /// The error of the latest attempt, for as long as its notification is still owed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
-    #[serde(skip)]
-    pub log_key: LogKey,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -106,8 +117,24 @@ impl Dispatcher {
     fn receiver_notifications(&self, key: &LogKey, ctx: &Context) -> Option<ReceiverNotifications> {
         let pipeline = self.pipelines.get(key)?;
         let entry = self.log.get(key);
-        let notified =
-            entry.into_iter().flat_map(|entry| entry.notified.values()).map(|notified| shown_alert(&notified.alert));
+        let last_attempt = entry.and_then(|entry| entry.last_attempt.as_ref());
+        let notified = entry.into_iter().flat_map(|entry| entry.notified.values());
+        let notified = notified.filter(|it| !it.is_unconfirmed).map(|it| shown_alert(&it.alert));
+
+        let as_of = ctx.as_of();
+        let is_acknowledged = |alert: &Alert| {
+            let sent = entry.and_then(|entry| entry.notified.get(&alert.labels));
+            sent.is_some_and(|sent| !sent.is_unconfirmed && !has_begun_again(alert, &sent.alert))
+        };
+        let mut failed = Vec::new();
+        let mut waiting = Vec::new();
+        for alert in self.groups.get(&pipeline.group)?.alerts.iter().filter_map(|it| self.alerts.get(it, as_of)) {
+            if alert.fires(as_of) && !is_acknowledged(alert) && !self.mutes(&alert.labels, as_of) {
+                let has_failed = last_attempt.is_some_and(|attempt| attempt.has_failed_for(alert));
+                let list = if has_failed { &mut failed } else { &mut waiting };
+                list.push(shown_alert(alert));
+            }
+        }
 
         let withheld = self.schedule_of(key).filter(|_| ctx.acquires_no_leases);
         let would_notify = match withheld.map(|schedule| self.decide(key, schedule.next, ctx.as_of())) {
@@ -124,11 +151,31 @@ impl Dispatcher {
                 (false, true) => "idle",
             },
             last_change: entry.map(|entry| shown(entry.written_at)),
+            last_notified: entry.and_then(|entry| entry.accepted_at).map(shown),
+            last_attempt: last_attempt.map(|attempt| shown(attempt.ended_at)),
             notified: notified.collect(),
+            failed,
+            waiting,
             would_notify,
-            last_error: None,
-            log_key: key.clone(),
+            last_error: self.current_error(key, as_of).map(str::to_owned),
         })
+    }
+
+    /// Returns the number of notifications that have failed and are still owed.
+    pub(crate) fn failing_notifications(&self, as_of: AsOf) -> usize {
+        self.pipelines.keys().filter(|key| self.current_error(key, as_of).is_some()).count()
+    }
+
+    /// An attempt whose alerts are gone or muted is not repeated, so its error says nothing about the receiver any more.
+    fn current_error(&self, key: &LogKey, as_of: AsOf) -> Option<&str> {
+        let entry = self.log.get(key)?;
+        let attempt = entry.last_attempt.as_ref()?;
+        let error = attempt.error()?;
+
+        let group = self.groups.get(&self.pipelines.get(key)?.group)?;
+        let firing = group.alerts.iter().filter_map(|it| self.alerts.get(it, as_of)).filter(|it| it.fires(as_of));
+        let mut owed = firing.chain(entry.notified.values().map(|it| &it.alert));
+        owed.any(|alert| attempt.has_failed_for(alert) && !self.mutes(&alert.labels, as_of)).then_some(error)
     }
 }
 

@@ -12,6 +12,7 @@ use super::{Command, Context, Dispatcher, GroupId, IntegrationRef, PeerMessage};
 use crate::alerts::Alert;
 use crate::deliver::claim::{Claim, LeaseMessage};
 use crate::deliver::decide::{Decision, Notification};
+use crate::deliver::last_attempt::LastAttempt;
 use crate::deliver::lease::{self, Event, Lease, LeaseContext, Outcome};
 use crate::deliver::notification_log::{Entry, LogKey};
 use crate::deliver::{FlushNumber, NodeId, backoff};
@@ -185,6 +186,12 @@ impl Dispatcher {
             pipeline.resolved_unmuted.extend(resolved_unmuted);
         }
 
+        let alerts = notification.firing.iter().chain(&notification.resolved);
+        let last_attempt = match send_result.failure() {
+            Some(failure) => LastAttempt::failed(ctx.now, &failure.message, alerts),
+            None => LastAttempt::accepted(ctx.now),
+        };
+
         let retry =
             |retry_after| Outcome::Later(backoff::wait(claim.attempt, retry_after, self.rest(key, ctx), jitter));
         let (outcome, entry) = match send_result {
@@ -211,6 +218,7 @@ impl Dispatcher {
             entry.written_by(self.me, ctx.now);
             self.log.put(key, &entry);
         }
+        self.log.change(key, |entry| entry.record_attempt(last_attempt));
 
         self.ended(key, outcome, ctx, &mut commands);
         commands

@@ -91,6 +91,11 @@ impl Now {
                     "Whether the last write of the notification log and the posted alerts to this node's disk failed.",
                     |it| usize::from(it.is_log_unwritable),
                 )?,
+                plain(
+                    "pharos_notifications_failing",
+                    "Notifications whose latest attempt on any node has failed, and that are still owed.",
+                    |it| it.failing_notifications,
+                )?,
                 plain("alertmanager_receivers", "Number of configured receivers.", |it| it.receivers)?,
                 plain("alertmanager_integrations", "Number of configured integrations.", |it| it.integrations)?,
                 plain("alertmanager_inhibition_rules", "Number of configured inhibition rules.", |it| {

@@ -20,7 +20,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::Statement;
 
 pub(super) use self::moving::without_subtraction;
-pub(super) use self::names::{has_equal_names, name_columns};
+pub(super) use self::names::{cast_function, has_equal_names, name_casts, name_columns};
 pub(super) use self::nan::in_last_columns as with_one_nan;
 
 pub(super) fn correct_syntax(statement: &mut Statement) -> Result<()> {

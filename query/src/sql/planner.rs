@@ -22,7 +22,7 @@ use pharos_model::TimestampMs;
 
 use super::client::Client;
 use super::columns::Columns;
-use super::corrections::{correct_syntax, has_equal_names, name_columns};
+use super::corrections::{cast_function, correct_syntax, has_equal_names, name_casts, name_columns};
 use super::functions::REMOVED;
 use super::history::{HistoryTable, Kind};
 use super::host::PromqlCall;
@@ -39,7 +39,7 @@ pub(super) async fn plan(job: &Job, state: &SessionState, client: &Arc<Client>) 
     correct_syntax(&mut statement)?;
 
     let mut known = Known::default();
-    let mut has_named_columns = false;
+    let mut renamings = [name_columns, name_casts].into_iter();
     loop {
         let tables = Tables { state, client, now_ms: job.now_ms, known: &known };
         let error = match SqlToRel::new(&tables).sql_statement_to_plan(statement.clone()) {
@@ -48,10 +48,7 @@ pub(super) async fn plan(job: &Job, state: &SessionState, client: &Arc<Client>) 
         };
 
         match known.missing.get_mut().take() {
-            None if !has_named_columns && has_equal_names(&error) => {
-                name_columns(&mut statement);
-                has_named_columns = true;
-            }
+            None if has_equal_names(&error) => renamings.next().ok_or(error)?(&mut statement),
             None => {
                 if !known.assume_label(&error) {
                     return Err(error);
@@ -161,7 +158,8 @@ impl ContextProvider for Tables<'_> {
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
-        self.state.scalar_functions().get(name).filter(|it| !REMOVED.contains(&it.name())).cloned()
+        let known = self.state.scalar_functions().get(name).filter(|it| !REMOVED.contains(&it.name()));
+        known.cloned().or_else(|| cast_function(name))
     }
 
     fn get_higher_order_meta(&self, _: &str) -> Option<Arc<HigherOrderUDF>> {

@@ -24,6 +24,8 @@ const NANOS_PER_SECOND: i64 = 1_000_000_000;
 pub(super) enum Conversion {
     /// Gives all NaNs the same bits.
     OneNan,
+    /// Changes no value. Unlike the other conversions, it has a name that includes the casts in its argument.
+    NamedCast,
     /// Turns -0 into 0.
     OneZero,
     /// Returns what a clock in this zone shows at an instant.
@@ -37,12 +39,17 @@ struct Function(Conversion, Signature);
 
 impl Conversion {
     pub(super) fn of(self, arg: Expr) -> Expr {
-        ScalarUDF::new_from_impl(Function(self, Signature::any(1, Volatility::Immutable))).call(vec![arg])
+        self.function().call(vec![arg])
+    }
+
+    pub(super) fn function(self) -> ScalarUDF {
+        ScalarUDF::new_from_impl(Function(self, Signature::any(1, Volatility::Immutable)))
     }
 
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::OneNan => "one_nan",
+            Self::NamedCast => "named_cast",
             Self::OneZero => "one_zero",
             Self::ToLocal(_) => "local_time",
             Self::FromLocal(_) => "from_local_time",
@@ -64,7 +71,7 @@ impl Conversion {
             (Self::OneZero, DataType::Float32) => {
                 Arc::new(array.as_primitive::<Float32Type>().unary::<_, Float32Type>(|value| value + 0.0))
             }
-            (Self::OneNan | Self::OneZero, _) => array,
+            (Self::OneNan | Self::NamedCast | Self::OneZero, _) => array,
             (Self::ToLocal(name), _) => {
                 let zone = name.parse::<Tz>()?;
                 let instants = cast(&array, &nanoseconds(Some(name)))?;
@@ -88,7 +95,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn schema_name(&self, args: &[Expr]) -> Result<String> {
-        Ok(args[0].schema_name().to_string())
+        Ok(if self.0 == Conversion::NamedCast { args[0].to_string() } else { args[0].schema_name().to_string() })
     }
 
     fn signature(&self) -> &Signature {
@@ -97,7 +104,7 @@ impl ScalarUDFImpl for Function {
 
     fn return_type(&self, types: &[DataType]) -> Result<DataType> {
         Ok(match &self.0 {
-            Conversion::OneNan | Conversion::OneZero => types[0].clone(),
+            Conversion::OneNan | Conversion::NamedCast | Conversion::OneZero => types[0].clone(),
             Conversion::ToLocal(_) => nanoseconds(None),
             Conversion::FromLocal(zone) => nanoseconds(Some(zone)),
         })

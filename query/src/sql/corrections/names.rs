@@ -2,12 +2,47 @@
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use datafusion::common::DataFusionError;
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Select, SelectItem, Statement, VisitMut, VisitorMut};
+use datafusion::logical_expr::ScalarUDF;
+use datafusion::sql::sqlparser::ast::{
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, Select,
+    SelectItem, Statement, VisitMut, VisitorMut, visit_expressions_mut,
+};
+
+use super::conversion::Conversion;
 
 pub(in crate::sql) fn has_equal_names(error: &DataFusionError) -> bool {
-    error.to_string().contains("require unique expression names")
+    let text = error.to_string();
+    text.contains("require unique expression names") || text.contains("duplicate unqualified field name")
+}
+
+/// Gives each cast a name of its own. DataFusion names a cast after its operand, and the keys and aggregates of a `GROUP BY`
+/// cannot have aliases.
+pub(in crate::sql) fn name_casts(statement: &mut Statement) {
+    let _ = visit_expressions_mut(statement, |expr| {
+        if matches!(expr, Expr::Cast { expr: operand, .. } if !matches!(**operand, Expr::Value(_))) {
+            let args = vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(expr.clone()))];
+            let args = FunctionArgumentList { duplicate_treatment: None, args, clauses: Vec::new() };
+            *expr = Expr::Function(Function {
+                name: ObjectName::from(vec![Ident::new(Conversion::NamedCast.name())]),
+                uses_odbc_syntax: false,
+                parameters: FunctionArguments::None,
+                args: FunctionArguments::List(args),
+                filter: None,
+                null_treatment: None,
+                over: None,
+                within_group: Vec::new(),
+            });
+        }
+        ControlFlow::<()>::Continue(())
+    });
+}
+
+/// Returns the function that [`name_casts`] inserts, if it has this name.
+pub(in crate::sql) fn cast_function(name: &str) -> Option<Arc<ScalarUDF>> {
+    (name == Conversion::NamedCast.name()).then(|| Arc::new(Conversion::NamedCast.function()))
 }
 
 /// Names each computed column after its text. A repeated name gets the position of its column as a suffix.

@@ -107,6 +107,11 @@ impl Gap {
         }
     }
 
+    /// Returns the time after which the gap holds nothing back, unless it is still open.
+    pub(crate) fn end_of_holds(&self) -> Option<TimestampMs> {
+        (!self.is_open).then_some(self.to_ms + HOLD_MAX_MS)
+    }
+
     /// Returns a clause that says what has happened.
     pub fn describe(&self) -> String {
         let what = match self.cause {

@@ -11,7 +11,7 @@ use pharos_model::{LabelSet, TimestampMs};
 use serde::{Deserialize, Serialize, Serializer};
 
 pub use self::selection::{AlertLists, Selection};
-use super::alert::{Alert, AlertState, Alerts};
+use super::alert::{Alert, AlertState};
 use super::configured_group::ConfiguredGroup;
 use super::group::{AlertingRule, RecordingRule, Rule};
 use super::input_warning::InputWarningKind;
@@ -83,6 +83,9 @@ pub struct Evaluated {
     pub input_health: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// When the rule holds no alert any more, at the latest. It is not known while the cause lasts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_until: Option<String>,
     #[serde(serialize_with = "as_go")]
     pub evaluation_time: f64,
     pub last_evaluation: String,
@@ -99,6 +102,9 @@ pub struct AlertStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_firing_since: Option<String>,
     pub value: String,
+    /// Whether the alert stays as it is, because its input is in doubt.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
 }
 
 impl GroupStatus {
@@ -140,7 +146,7 @@ impl RuleStatus {
                         .map(|(name, value)| (name.to_owned(), value.to_owned()))
                         .collect(),
                     annotations: annotations.collect(),
-                    alerts: (lists == AlertLists::Included).then(|| alerts(&state.alerts)),
+                    alerts: (lists == AlertLists::Included).then(|| alerts(state)),
                     evaluated,
                 })
             }
@@ -184,6 +190,7 @@ impl Evaluated {
             last_error: last_error.unwrap_or_default().to_owned(),
             input_health: input_health.to_owned(),
             warnings: state.input_warnings.iter().map(|warning| warning.text.clone()).collect(),
+            held_until: state.held_until.map(rfc3339_millis),
             evaluation_time: state.took.as_secs_f64(),
             last_evaluation: time(state.evaluated_at),
         }
@@ -198,7 +205,7 @@ fn rule_state(state: &RuleState) -> &'static str {
     }
 }
 
-fn alerts(alerts: &Alerts) -> Vec<AlertStatus> {
+fn alerts(state: &RuleState) -> Vec<AlertStatus> {
     let of = |(labels, alert): (&LabelSet, &Alert)| AlertStatus {
         labels: labels.clone(),
         annotations: alert.annotations.clone(),
@@ -206,8 +213,9 @@ fn alerts(alerts: &Alerts) -> Vec<AlertStatus> {
         active_at: time(Some(alert.active_at)),
         keep_firing_since: alert.keep_firing_since.map(|since| time(Some(since))),
         value: format_e(alert.value),
+        held: state.held.contains(labels),
     };
-    alerts.iter().filter(|(_, alert)| alert.is_active()).map(of).collect()
+    state.alerts.iter().filter(|(_, alert)| alert.is_active()).map(of).collect()
 }
 
 /// Serializes a float as Go does, without `.0` after whole numbers.

@@ -14,6 +14,7 @@ use tracing::warn;
 use super::super::RuleError;
 use super::super::alert::{self, ActiveAlert, Alert, AlertState, Alerts, RestoredAlert};
 use super::super::decide::{Decision, decide};
+use super::super::gap::Gap;
 use super::super::group::{AlertingRule, Group, Rule};
 use super::super::input_warning::{InputWarning, InputWarningKind, most_severe};
 use super::super::late_sources::{self, LateSources};
@@ -144,6 +145,8 @@ impl EvaluationContext<'_> {
         protected.retain(|labels, _| !active_alerts.contains_key(labels));
         let held: Alerts = protected.keys().filter_map(|labels| alerts.remove_entry(labels)).collect();
         let mut alerts = alert::step(rule, group.limit, alerts, active_alerts, slot)?;
+        next.held = Arc::new(held.keys().cloned().collect());
+        next.held_until = None;
         alerts.extend(held);
 
         next.alerts = Arc::new(alerts);
@@ -153,8 +156,15 @@ impl EvaluationContext<'_> {
         if let Some(doubt) = withheld.as_ref().or(protected.values().next()) {
             let text = format!("alerts are held, because {}", doubt.reason());
             next.input_warnings.push(InputWarning { kind: InputWarningKind::Held, text });
+            next.held_until = self.end_of_holds(group).filter(|until| late.is_empty() && *until >= slot);
         }
         Ok(())
+    }
+
+    /// Returns the time after which no gap holds an alert of the group, unless one is still open.
+    fn end_of_holds(&self, group: &Group) -> Option<TimestampMs> {
+        let ends: Option<Vec<TimestampMs>> = self.store.gaps().iter().map(Gap::end_of_holds).collect();
+        Some(ends?.into_iter().max()? + group.query_offset_ms.unwrap_or(0))
     }
 }
 
@@ -186,6 +196,7 @@ pub(super) fn accept(
                 state.fail(group, &group.rules[at], &error);
                 state.failing_since.get_or_insert(begun_at);
                 state.input_warnings.clear();
+                (state.held, state.held_until) = (Arc::default(), None);
                 iteration.failures += 1;
             }
         }

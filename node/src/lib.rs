@@ -100,7 +100,7 @@ use tokio_util::sync::CancellationToken;
 use crate::flags::ServerFlags;
 use alerting::alertmanager::OwnAlertmanager;
 pub use alerting::instance::AlertmanagerInstance;
-pub use alerting::replay::{ReplayRefused, RuleSet};
+pub use alerting::replay::{ReplayRefused, RuleSet, known_outages};
 use alerting::rules::Rules;
 pub use alerting::rules::elements;
 pub use alerting::{backfill, backtest, cluster_move, silences, tenants};

@@ -20,6 +20,7 @@ pub(super) use self::gaps::StoredGaps;
 pub use self::groups::RuleSet;
 pub(super) use self::groups::{loaded_groups, parse};
 pub(super) use self::history::{ClusterHistory, replay_error};
+pub use self::outages::known as known_outages;
 pub(super) use self::outages::start as start_recording_outages;
 use crate::App;
 

@@ -15,7 +15,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 const SETTLED_MS: i64 = 60_000;
 
 /// Returns all outages, including those that are not recorded yet.
-pub(super) fn known(app: &App) -> Periods {
+pub fn known(app: &App) -> Periods {
     let mut outages = app.node.meta().outages();
     outages.insert_all(recent(app));
     outages

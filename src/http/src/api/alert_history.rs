@@ -10,7 +10,7 @@ use futures::FutureExt;
 use pharos_memory::MemoryKind;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, Matcher, ReadScope, TenantId, TimeRange, TimestampMs};
-use pharos_node::App;
+use pharos_node::{App, known_outages};
 use pharos_query::alert_history::events::SilenceVersion;
 use pharos_query::alert_history::periods::samples_for;
 use pharos_query::alert_history::summary::{Timeline, noisiest};
@@ -68,6 +68,7 @@ pub(super) async fn alert_history(
         history.restore_overwritten_labels();
         let mut data = render(&history, range, read, limit);
         data["recording"] = app.flags.alertmanager.records_history.into();
+        data["gaps"] = outages_in(&known_outages(&app), range);
         json_response(read_body(&data, &warnings, &[]))
     };
     Ok(uncached_if_partial(off_thread(render).await, &gaps))
@@ -149,6 +150,14 @@ fn render(history: &History, range: TimeRange, read: TimeRange, limit: usize) ->
         "flapping": Json::from_iter(flapping),
         "silences": Json::from_iter(silences.into_iter().take(limit).map(silence)),
     })
+}
+
+fn outages_in(outages: &[TimeRange], range: TimeRange) -> Json {
+    let shown = |outage: &TimeRange| {
+        let start_ms = outage.start_ms.max(range.start_ms);
+        json!({"start": seconds(start_ms), "end": seconds(outage.end_ms.min(range.end_ms))})
+    };
+    outages.iter().filter(|outage| outage.overlaps(range)).map(shown).collect()
 }
 
 fn timeline(alert: &LabelSet, timeline: &Timeline<'_>, range: TimeRange) -> Json {

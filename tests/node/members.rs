@@ -482,5 +482,5 @@ fn a_target_is_scraped_by_one_node_and_by_another_when_that_dies() {
         left[1].number(&format!("count(timestamp(x) > {})", died + 1.0), None) == Some(TARGETS as f64)
     });
     let (status, body) = left[0].get("/api/v1/targets");
-    assert!(status == 200 && body.contains("are missing: "), "{body}");
+    assert!(status == 200 && !body.contains("are missing: "), "all targets have failed over: {body}");
 }

@@ -152,7 +152,9 @@ impl App {
             _ => None,
         });
         let merged = target_report::merge(pools);
-        let mut warnings = gathered.warnings;
+        // The targets of a node that does not respond may have failed over.
+        let is_complete = choice.active && !merged.is_empty() && merged.values().all(|pool| pool.elsewhere == 0);
+        let mut warnings = if is_complete { Vec::new() } else { gathered.warnings };
         let differences = self.node.input_differences.lock();
         warnings.extend(merged.keys().filter_map(|job| differences.unscraped(job)));
         ClusterResponse { merged, warnings }

@@ -8,8 +8,9 @@ use axum::extract::State;
 use axum::response::Response;
 use pharos_config::credentials::shown_label;
 use pharos_ingest::scrape::target_report::{Family, PoolSnapshots, TargetFilter, TargetMetadata, TargetSnapshot};
+use pharos_model::matcher::all_match;
 use pharos_model::time::rfc3339_millis;
-use pharos_model::{LabelSet, Metadata, ReadScope, TenantId, duration, redact};
+use pharos_model::{LabelSet, Matcher, Metadata, ReadScope, TenantId, duration, redact};
 use pharos_node::App;
 use pharos_replica::off_thread;
 use serde::{Serialize, Serializer};
@@ -40,9 +41,19 @@ pub(crate) async fn targets(
         _ => (false, false),
     };
     let choice = TargetFilter { pool: params.get("scrapePool").map(str::to_owned), active, dropped };
-    let (gathered, _) =
+    let (matchers, _patterns) = parse_params(&app, &params, target_matchers).await?;
+    let (mut gathered, _) =
         app.lookups.run_for_status(&tenant, |_| async { Ok(app.targets(&tenant, &choice).await) }).await?;
+    for pool in gathered.merged.values_mut() {
+        pool.active.retain(|target| all_match(&matchers, &target.labels));
+    }
     Ok(off_thread(move || warned(&targets_data(&gathered.merged, &choice), &gathered.warnings)).await)
+}
+
+fn target_matchers(app: &App, params: &Params) -> Result<Vec<Matcher>, ApiError> {
+    let Some(selector) = params.get("match_target") else { return Ok(Vec::new()) };
+    pharos_promql::parse_metric_selector(selector, &app.parser_options)
+        .map_err(|error| ApiError::invalid_parameter("match_target", error))
 }
 
 /// The `data` of a `targets` response. It borrows the discovered labels, which are most of a large response.
@@ -136,12 +147,7 @@ pub(crate) async fn target_metadata(
     params: Params,
 ) -> Result<Response, ApiError> {
     let limit = params.count("limit")?.unwrap_or(usize::MAX);
-    let (matchers, _patterns) = parse_params(&app, &params, |app, params| match params.get("match_target") {
-        Some(selector) => pharos_promql::parse_metric_selector(selector, &app.parser_options)
-            .map_err(|error| ApiError::invalid_parameter("match_target", error)),
-        None => Ok(Vec::new()),
-    })
-    .await?;
+    let (matchers, _patterns) = parse_params(&app, &params, target_matchers).await?;
     let metric = params.get("metric");
     let (gathered, _) = app
         .lookups

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pharos_memory::{MemoryBudget, MemoryKind};
+use pharos_model::labels::USAGE_METRIC;
 use pharos_model::{Clock, NodeId, TenantId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::Handlers;
@@ -204,7 +205,13 @@ impl UsageSource {
     fn count(&self, store: &Partition, only: Option<&str>) -> BTreeMap<String, Counts> {
         let tenants = only.map_or_else(|| store.tenants(), |name| TenantId::new(name).into_iter().collect());
         let count = |tenant: TenantId| {
-            let mut counts = Counts { series: store.count_series(&tenant, std::iter::empty()), ..Counts::default() };
+            // The usage series do not share the tenant's limit with the others, so they are left out beside that limit.
+            let mut of_usage = 0;
+            let all = store.count_series(&tenant, std::iter::once((&USAGE_METRIC.to_owned(), &mut of_usage)));
+            let has_limit = self.limits.of(&tenant).max_global_series_per_user > Some(0);
+            let series = if has_limit { all.saturating_sub(of_usage) } else { all };
+
+            let mut counts = Counts { series, ..Counts::default() };
             if only.is_none() && self.limits.of(&tenant).max_global_series_per_metric > Some(0) {
                 counts.metrics.extend(store.largest_metrics(&tenant, METRICS_PER_PARTITION));
             }

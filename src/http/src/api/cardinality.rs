@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use futures::FutureExt;
 use pharos_memory::{Account, MemoryError};
 use pharos_model::{Matcher, ReadScope, TimeRange, TimestampMs};
 use pharos_node::{App, IndexRequest, LabelCounts};
 use pharos_query::QueryError;
 use pharos_replica::off_thread;
+use pharos_replica::outage::Outage;
 use serde_json::{Value, json};
 
 use super::json_response;
+use super::partial::{completeness, uncached_if_partial};
 use crate::error::{ApiError, ErrorType};
 use crate::guarded_body::until_sent;
 use crate::json::list_response;
@@ -33,7 +36,7 @@ pub(super) async fn label_names(State(app): State<Arc<App>>, Scope(scope): Scope
     let limit = limit(&params)?;
     let range = counted_range(&app, &params)?;
     let (matchers, _patterns) = selector(&app, &params).await?;
-    let (counts, _memory) = count(&app, &scope, &matchers, range, None).await?;
+    let (counts, _memory) = count(&app, &scope, &matchers, range, None, None).await.map_err(too_large)?;
     Ok(json_response(off_thread(move || names_body(&counts, limit).to_string()).await))
 }
 
@@ -45,12 +48,19 @@ pub(super) async fn label_values(State(app): State<Arc<App>>, Scope(scope): Scop
         return Err(ApiError::invalid_parameter("label_names[]", format!("give 1 to {LABEL_NAMES_MAX} label names")));
     }
     let (matchers, _patterns) = selector(&app, &params).await?;
-    let (mut counts, _memory) = count(&app, &scope, &matchers, range, Some(&names[..])).await?;
-    // As in Mimir, the total ignores the selector.
-    if !matchers.is_empty() {
-        counts.series = count(&app, &scope, &[], range, Some(&[][..])).await?.0.series;
-    }
-    Ok(json_response(off_thread(move || values_body(&counts, limit).to_string()).await))
+
+    let read = |outage| count_with_total(&app, &scope, &matchers, range, &names, outage).boxed();
+    let completeness = completeness(&params, app.flags.query_timeout);
+    let ((counts, _memory), gaps) = app.node.read_with(&scope, completeness, read).await.map_err(too_large)?;
+
+    let render = move || {
+        let mut body = values_body(&counts, limit);
+        if !gaps.is_empty() {
+            body["warnings"] = gaps.iter().map(AsRef::<str>::as_ref).collect();
+        }
+        uncached_if_partial(json_response(body.to_string()), &gaps)
+    };
+    Ok(off_thread(render).await)
 }
 
 pub(super) async fn active_series(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> HandlerResult {
@@ -65,18 +75,33 @@ pub(super) async fn active_series(State(app): State<Arc<App>>, Scope(scope): Sco
     Ok(until_sent(json_response(list_response(series, Vec::new(), Vec::new())), memory))
 }
 
+/// As in Mimir, the total ignores the selector.
+async fn count_with_total(
+    app: &App,
+    scope: &ReadScope,
+    matchers: &[Matcher],
+    range: TimeRange,
+    names: &[String],
+    outage: Option<Arc<Outage>>,
+) -> Result<(LabelCounts, Arc<Account>), QueryError> {
+    let (mut counts, memory) = count(app, scope, matchers, range, Some(names), outage.clone()).await?;
+    if !matchers.is_empty() {
+        counts.series = count(app, scope, &[], range, Some(&[][..]), outage).await?.0.series;
+    }
+    Ok((counts, memory))
+}
+
 async fn count(
     app: &App,
     scope: &ReadScope,
     matchers: &[Matcher],
     range: TimeRange,
     names: Option<&[String]>,
-) -> Result<(LabelCounts, Arc<Account>), ApiError> {
+    outage: Option<Arc<Outage>>,
+) -> Result<(LabelCounts, Arc<Account>), QueryError> {
     let index = app.node.scoped(scope);
-    app.lookups
-        .run(scope.first(), |memory| index.label_counts(names, request(scope, matchers, range, memory)))
-        .await
-        .map_err(too_large)
+    let request = |memory| IndexRequest { outage: outage.clone(), ..request(scope, matchers, range, memory) };
+    app.lookups.run(scope.first(), |memory| index.label_counts(names, request(memory))).await
 }
 
 fn request(scope: &ReadScope, matchers: &[Matcher], range: TimeRange, memory: Arc<Account>) -> IndexRequest {

@@ -3,6 +3,7 @@
 
 mod heartbeats;
 mod index;
+mod metric_rules;
 mod pending;
 mod preview;
 mod recorder;
@@ -24,6 +25,7 @@ use prometheus::Registry;
 
 use crate::flags::ServerFlags;
 use crate::{App, LookupGate, Node, dropping};
+pub use metric_rules::MetricRules;
 pub use preview::{DropPreview, TenantPreview};
 use recorder::Recorder;
 pub use report::{UsageReport, UsageRequest};

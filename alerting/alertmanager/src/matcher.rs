@@ -9,6 +9,7 @@ mod index;
 mod lex;
 mod literals;
 mod print;
+mod typed;
 mod utf8;
 
 use pharos_model::matcher::{MatchOp, Matcher};
@@ -16,6 +17,7 @@ use pharos_model::regex::{RegexError, check_syntax};
 
 pub(crate) use index::Index;
 pub use print::{DisplayMatcher, display_all};
+pub use typed::parse_typed;
 
 /// The grammar with which matchers are parsed. It is selected with `--enable-feature`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! What the loaded configuration reads, whether or not it has run yet: rules, and outgoing remote write.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
 
 use pharos_config::NameValidation;
@@ -13,14 +14,30 @@ use pharos_query::view::Views;
 use pharos_replica::off_thread;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::Rule;
+use serde::Serialize;
 
 use crate::App;
 
 /// A selector of a rule.
 #[derive(Debug)]
 pub(super) struct RuleRead {
-    pub rule: String,
+    pub rule: Arc<ReadingRule>,
     pub selector: Vec<Matcher>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct ReadingRule {
+    #[serde(skip)]
+    pub owner: TenantId,
+    group: String,
+    name: String,
+    query: String,
+}
+
+impl fmt::Display for ReadingRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} in group {} of tenant {}", self.name, self.group, self.owner)
+    }
 }
 
 /// Returns the selectors with which the rules of any tenant read this one, directly or through a view.
@@ -40,8 +57,13 @@ pub(super) async fn rule_reads(app: &App, tenant: &TenantId) -> Vec<RuleRead> {
 
                 if is_direct || !in_view.is_empty() {
                     for rule in &group.rules {
-                        let name = format!("{} in group {} of tenant {owner}", rule.name(), group.name);
-                        let read = |selector: Vec<Matcher>| RuleRead { rule: name.clone(), selector };
+                        let reading = Arc::new(ReadingRule {
+                            owner: owner.clone(),
+                            group: group.name.clone(),
+                            name: rule.name().to_owned(),
+                            query: rule.query().to_owned(),
+                        });
+                        let read = |selector: Vec<Matcher>| RuleRead { rule: Arc::clone(&reading), selector };
                         for selector in selectors_of(&engine, rule) {
                             reads.extend(in_view.iter().filter_map(|source| source.matchers(&selector)).map(read));
                             reads.extend(is_direct.then_some(selector).map(read));

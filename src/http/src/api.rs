@@ -18,6 +18,7 @@ mod identity;
 pub(crate) mod import;
 mod join;
 mod kubernetes;
+mod matchers;
 pub(crate) mod metric_usage;
 mod notifications;
 mod partial;
@@ -76,6 +77,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/otlp/v1/metrics", receiver(Tenant(Write)), post(otlp::export))
         .route("/format_query", Identity, get(query::format).post(query::format))
         .route("/parse_query", Identity, get(query::parse).post(query::parse))
+        .route("/parse_matchers", Identity, get(matchers::parse).post(matchers::parse))
         .route("/labels", Scoped, get(series::labels).post(series::labels))
         .route("/label/{name}/values", Scoped, get(series::label_values))
         .route("/series", Scoped, get(series::series).post(series::series))
@@ -118,6 +120,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/status/slow_queries", TenantOrOperator(Read), get(active_queries::slow))
         .route("/status/kubernetes", TenantOrOperator(Read), get(kubernetes::status))
         .route("/status/metric_usage", Tenant(Read), get(metric_usage::list))
+        .route("/status/metric_rules", Tenant(Read), get(metric_usage::rules))
         .route("/status/usage", Tenant(Read), get(usage::report).post(usage::report))
         .route("/status/self_metrics", overview, get(self_metrics::self_metrics))
         .route("/status/walreplay", Identity, get(status::wal_replay))

@@ -4,12 +4,13 @@
 use http::{HeaderMap, Method, Request, Uri, header};
 
 /// The routes that accept POST but only read.
-const READING_ROUTES: [&str; 11] = [
+const READING_ROUTES: [&str; 12] = [
     "query",
     "query_range",
     "query_exemplars",
     "format_query",
     "parse_query",
+    "parse_matchers",
     "explain",
     "sql",
     "labels",

@@ -21,12 +21,12 @@ const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /
     notifications|silences|runbooks|docs|targets|service-discovery|kubernetes|cluster|active-queries|store|status|config|flags)";
 const ANY_IDENTITY: &str = "GET /version|\
     GET /mimir(/alertmanager)?/api/v1/status/buildinfo|\
-    .* /api/v1/(format_query|parse_query|features|notifications/live|status/(buildinfo|identity|walreplay))";
+    .* /api/v1/(format_query|parse_query|parse_matchers|features|notifications/live|status/(buildinfo|identity|walreplay))";
 const READ: &str = "POST /arrow[.]flight.*|POST /api/v1/rules/backtest|GET /api/v1/rules/backfills.*|\
     GET /distributor/ha_tracker|GET /mimir/(prometheus/|alertmanager/api/v2/|api/(v1|prom)/rules).*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|\
     alert_history|cardinality/.*|targets|targets/metadata|scrape_pools|sources|\
-    metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|usage|active_queries|slow_queries|refusals|kubernetes))";
+    metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|metric_rules|usage|active_queries|slow_queries|refusals|kubernetes))";
 /// The routes that apply the matchers of a grant, and the others that read several tenants at once.
 const SCOPED: &str = "GET /federate|POST /arrow[.]flight.*|\
     .* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|alert_history|cardinality/.*)";

@@ -33,7 +33,7 @@ def test_curl_may_leave_quotes_unescaped_and_clients_of_grpc_still_get_http2(gro
 
 def test_the_default_settings_of_python_accept_the_certificates_of_the_manual(tmp_path):
     """The authority had no keyUsage."""
-    commands = re.search(r"^ +openssl req .*?^ +done$", (MANUAL / "cluster.md").read_text(), re.MULTILINE | re.DOTALL)
+    commands = re.search(r"^ +openssl req .*?^ +done$", (MANUAL / "setup.md").read_text(), re.MULTILINE | re.DOTALL)
     assert commands
     subprocess.run(["sh", "-ec", commands[0].replace("a b c", "a")], cwd=tmp_path, check=True, capture_output=True)
 

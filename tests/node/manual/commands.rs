@@ -17,10 +17,11 @@ use crate::harness::{BINARY, Node};
 use crate::import::import;
 
 /// The commands that are only parsed, because a standalone node cannot execute them or because they keep running.
-const READ_ONLY: [&str; 12] = [
+const READ_ONLY: [&str; 13] = [
     "pharos kubernetes",
     "pharos server",
     "pharos alertmanager",
+    "cluster join-token",
     "cluster drain",
     "cluster undrain",
     "cluster remove",

@@ -1,11 +1,6 @@
-# Configuration for three nodes that scrape each other.
+# Configuration for three nodes. They scrape each other without a job, as in any cluster that `--init` has created.
 global:
   scrape_interval: 1s
   scrape_timeout: 1s
 
 rule_files: [rules.yml]
-
-scrape_configs:
-  - job_name: pharos
-    static_configs:
-      - targets: ["127.0.0.1:9190", "127.0.0.1:9191", "127.0.0.1:9192"]

@@ -85,8 +85,8 @@ class Site:
         return done.stdout.strip()
 
     def push(self, name, text):
-        (self.group.folder / name).write_text(text)
-        self.run("cluster", "config", "push", name, str(self.group.folder / name))
+        (self.group.folder / "document").write_text(text)
+        self.run("cluster", "config", "push", name, str(self.group.folder / "document"))
 
 
 @pytest.fixture
@@ -124,11 +124,12 @@ def test_three_commands_make_a_closed_cluster_that_notifies(group, site, mock):
     assert nodes[1].data("/api/v1/status/flags")["join"] == "<secret>"
 
     with serving(Receiver()) as receiver:
-        (group.folder / "rules.json").write_text(json.dumps(RULES))
-        site.push("alertmanager.yml", webhook(receiver))
-        site.push("prometheus.yml", json.dumps({"rule_files": [str(group.folder / "rules.json")]}))
+        site.push("alertmanager.yml", webhook(receiver, group_by=["alertname"]))
+        site.push("rules/a.yml", json.dumps(RULES))
         receiver.wait_until_notified("Always", "firing")
     assert "Always" in site.run("alert", "query")
+    site.push("prometheus.yml", "global: {scrape_interval: 1s}")
+    eventually("the members are scraped", lambda: len(query(nodes[0], 'up{job="pharos"} == 1')) == 3)
 
     # The client file serves all nodes of its cluster, and gives its token to no other server.
     site.run("query", "instant", f"https://127.0.0.1:{nodes[1].port}", "1")

@@ -14,9 +14,10 @@ use super::{FlagError, ServerFlags, is_given, text_in_force};
 pub type FlagValues = BTreeMap<String, String>;
 
 /// The flags whose values a joining node gets from the cluster.
-pub const SHARED_FLAGS: [&str; 6] = [
+pub const SHARED_FLAGS: [&str; 7] = [
     "cluster.name",
     "cluster.partitions",
+    "cluster.self-monitoring",
     "object-store",
     "storage.seal-interval",
     CERTIFICATE_LIFETIME,

@@ -37,8 +37,12 @@ const FILES: [(&str, SecretFile); 6] = [
     ("web.config.file", SecretFile::WebConfig),
     ("auth.operator-token-file", SecretFile::OperatorToken),
 ];
-const DEFAULTS: [(&str, &str); 3] =
-    [("cluster.name", "pharos"), ("auth.required", "true"), ("web.enable-admin-api", "true")];
+const DEFAULTS: [(&str, &str); 4] = [
+    ("cluster.name", "pharos"),
+    ("cluster.self-monitoring", "true"),
+    ("auth.required", "true"),
+    ("web.enable-admin-api", "true"),
+];
 
 /// A node that has the key of its cluster.
 pub(super) struct Secured {

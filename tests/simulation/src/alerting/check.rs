@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::config::GROUP_INTERVAL_SECONDS;
-use super::plan::{FaultKind, Plan, State, WARM_UP_SECONDS};
+use super::plan::{FaultKind, Plan, State, Symptom, WARM_UP_SECONDS};
 use super::rule::{EVALUATION_SECONDS, INSTANCES, Rule};
 use super::sender::PUSH_SECONDS;
 use super::trace::{Alert, Notification, Trace};
@@ -18,6 +18,10 @@ use crate::cluster::peer_address;
 const EMERGENCY_DELAY: u64 = 40;
 /// For how long a gap may hold alerts back after it has ended.
 pub(super) const HOLD_SECONDS: u64 = 120;
+/// While there is a quorum, no page is later than this, however often other faults recur.
+pub(super) const PAGE_DELAY_MAX: u64 = 300;
+/// The same for the page about a dead sender, while others get through.
+const DEAD_SENDER_DELAY_MAX: u64 = 60;
 /// Heartbeats stop after this long without a quorum, without a successful write, and without an evaluation.
 const HEARTBEAT_WITHOUT_QUORUM: u64 = 20;
 const HEARTBEAT_WITHOUT_WRITES: u64 = 60;
@@ -54,6 +58,7 @@ impl Oracle<'_> {
             for instance in 0..INSTANCES {
                 let alert = rule.alert(instance);
                 findings.extend(self.missed_page(*rule, &alert));
+                findings.extend(self.overdue_page(*rule, &alert));
                 findings.extend(self.missed_resolution(*rule, &alert));
             }
         }
@@ -87,6 +92,24 @@ impl Oracle<'_> {
         };
         let second = self.first_lag(rule, alert, true, is_excused)?;
         Some(Finding { second, text: format!("missed page: {alert}") })
+    }
+
+    /// No sequence of excuses delays a page beyond a bound, as long as there is a quorum and the sender is not blocked for good.
+    fn overdue_page(&self, rule: Rule, alert: &Alert) -> Option<Finding> {
+        let is_exempt = |second: u64| {
+            let is_cut_off = last(second, DEAD_SENDER_DELAY_MAX).all(|at| self.plan.blocks_sender(at));
+            self.is_outage(second) || self.plan.has_fault(FaultKind::Overloaded, second) || is_cut_off
+        };
+        let is_waiting =
+            |second: u64| self.reference.is_firing(alert, second) && !self.cluster.is_firing(alert, second);
+        let is_overdue = |second: &u64| {
+            let others_get_through = !last(*second, PAGE_DELAY_MAX).any(|at| self.plan.blocks_sender(at));
+            let is_of_sender = rule == Rule::HostAbsent && self.plan.hosts_are_sources && others_get_through;
+            let bound = if is_of_sender { DEAD_SENDER_DELAY_MAX } else { PAGE_DELAY_MAX };
+            last(*second, bound).all(is_waiting) && !last(*second, PAGE_DELAY_MAX).any(is_exempt)
+        };
+        let second = (WARM_UP_SECONDS..self.plan.seconds).filter(|second| is_waiting(*second)).find(is_overdue)?;
+        Some(Finding { second, text: format!("overdue page: {alert}") })
     }
 
     /// What the reference has resolved is resolved soon, unless an outage holds it back.
@@ -143,7 +166,9 @@ impl Oracle<'_> {
     /// An outage of the cluster does not make its sender late.
     fn blamed_sender(&self, Notification { second, alert, is_firing, .. }: &Notification) -> Option<Finding> {
         let was_late = last(*second, HOLD_SECONDS).any(|at| self.plan.has_fault(FaultKind::LateSender, at));
-        let is_blamed = *is_firing && alert.name == "PharosSourceLate" && !was_late;
+        let has_died = |symptom: &Symptom| symptom.rule == Rule::HostAbsent && symptom.from < *second;
+        let was_dead = self.plan.hosts_are_sources && self.plan.symptoms.iter().any(has_died);
+        let is_blamed = *is_firing && alert.name == "PharosSourceLate" && !was_late && !was_dead;
         is_blamed.then(|| Finding { second: *second, text: "false page about a late sender".to_owned() })
     }
 

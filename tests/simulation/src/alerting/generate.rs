@@ -2,12 +2,14 @@
 
 use fastrand::Rng;
 
-use super::check::HOLD_SECONDS;
+use super::check::{HOLD_SECONDS, PAGE_DELAY_MAX};
 use super::plan::{Fault, FaultKind, Plan, State, Symptom, WARM_UP_SECONDS};
 use super::rule::{INSTANCES, Rule};
 
 /// Time after the last fault, in which late pages and resolutions would come.
 const TAIL_SECONDS: u64 = 300;
+/// A node of a rolling restart is down for this long.
+const RESTART_SECONDS: u64 = 10;
 /// No evaluation can see a symptom of this length for the whole `for` of [`Rule::TargetStaysDown`].
 const BLIP_SECONDS: u64 = 60;
 
@@ -51,6 +53,7 @@ pub(super) fn generate(seed: u64) -> Plan {
         rules,
         chains_span_groups: false,
         sender_records: false,
+        hosts_are_sources: false,
         symptoms: Vec::new(),
         faults,
     };
@@ -79,7 +82,31 @@ pub(super) fn generate(seed: u64) -> Plan {
         let from = ended + random.u64(..60) - 20;
         plan.faults.push(Fault { kind: FaultKind::Overloaded, from, until: from + random.u64(10..180) });
     }
+    if random.u8(..8) == 0 {
+        plan.seconds += PAGE_DELAY_MAX;
+        plan.hosts_are_sources = true;
+        plan.faults = endless_faults(&mut random, machines, plan.seconds);
+        plan.symptoms.iter_mut().filter(|it| it.until > ended + 20).for_each(|it| it.until = plan.seconds);
+    }
     plan
+}
+
+/// Returns faults that leave the quorum intact, and recur until the end: restarts, refused pushes and a flapping sender.
+fn endless_faults(random: &mut Rng, machines: usize, until: u64) -> Vec<Fault> {
+    let every = |seconds: u64| (WARM_UP_SECONDS..until).step_by(seconds as usize);
+    let mut faults = vec![Fault { kind: FaultKind::RefusingOthers, from: WARM_UP_SECONDS, until }];
+
+    for (number, from) in every(random.u64(40..90)).enumerate() {
+        let kind = FaultKind::Lasting { machine: number % machines, state: State::Stopped };
+        faults.push(Fault { kind, from, until: from + RESTART_SECONDS });
+    }
+
+    if random.bool() {
+        let cut_off = random.u64(20..60);
+        let flap = |from| Fault { kind: FaultKind::LateSender, from, until: from + cut_off };
+        faults.extend(every(cut_off + random.u64(20..40)).map(flap));
+    }
+    faults
 }
 
 fn incident(random: &mut Rng, machines: usize, from: u64, until: u64) -> Vec<Fault> {

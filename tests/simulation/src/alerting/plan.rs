@@ -26,6 +26,9 @@ pub(super) struct Plan {
     /// Whether the sender pushes the results of a recording rule that the cluster has too.
     #[serde(default)]
     pub sender_records: bool,
+    /// Whether each host of [`Rule::HostAbsent`] is a source of its own, so that its symptom is the death of a sender.
+    #[serde(default)]
+    pub hosts_are_sources: bool,
     pub symptoms: Vec<Symptom>,
     pub faults: Vec<Fault>,
 }
@@ -66,6 +69,8 @@ pub(super) enum FaultKind {
     LateSender,
     /// The nodes have no capacity for the pushes of the sender, and tell it to retry.
     Overloaded,
+    /// Every ten seconds, a node has no capacity for the push of another sender.
+    RefusingOthers,
     /// The machine has no memory for its scrapes, but works otherwise.
     Starved {
         machine: usize,

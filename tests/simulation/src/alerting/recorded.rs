@@ -1,5 +1,5 @@
-//! The sender records a series from the same rule file as the cluster, and so at the same slots. The repairs after its
-//! backlogs must change none of those samples.
+//! The sender records a series from the same rule file as the cluster, and so at the same slots. Neither the new group
+//! nor the repairs after the sender's backlogs may change any of those samples.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +19,6 @@ pub(super) const EXPRESSION: &str = "sum(disk_full)";
 /// The cluster's rule never has this result.
 pub(super) const VALUE: f64 = 7.0;
 
-/// Returns whether the sender records a sample with its scrape at this time. It begins once the cluster's group has a
-/// replicated state, because a group without one ends the stored series of its names that it does not return.
-pub(super) fn is_recorded(at: Duration) -> bool {
-    at >= Duration::from_secs(60)
-}
-
 /// Returns the newest slot of the rule at a time of the history.
 pub(super) fn slot(app: &App, at: Duration) -> TimestampMs {
     let loaded = RuleSet::loaded(app, &TenantId::anonymous(), "rules.yml").now_or_never();
@@ -34,8 +28,7 @@ pub(super) fn slot(app: &App, at: Duration) -> TimestampMs {
 }
 
 /// Checks that the samples of all `acknowledged` scrapes are stored.
-pub(super) async fn check(app: Arc<App>, mut acknowledged: Vec<Duration>) -> Result<(), Violation> {
-    acknowledged.retain(|at| is_recorded(*at));
+pub(super) async fn check(app: Arc<App>, acknowledged: Vec<Duration>) -> Result<(), Violation> {
     let selector = format!(r#"{NAME}{{{SOURCE_LABEL}!=""}}[1d]"#);
     let tenant = TenantId::anonymous();
     let outcome = app.engine.instant(&tenant, &selector, app.clock.now_ms(), QueryOptions::default()).await;

@@ -18,7 +18,7 @@ use tracing::{error_span, info};
 
 use super::plan::{FaultKind, Plan, State};
 use super::process::{Process, paused_runtime};
-use super::sender::{SOURCE_LABEL, Sender};
+use super::sender::{SOURCE_LABEL, Sender, refuse_another};
 use super::servers::Servers;
 use super::trace::Trace;
 use super::{config, recorded};
@@ -33,6 +33,8 @@ const STEP: Duration = Duration::from_millis(25);
 const STEP_WITHOUT_PEERS: Duration = Duration::from_secs(1);
 /// By then, the cluster has formed.
 const FORMED: Duration = Duration::from_secs(30);
+/// The interval of [`FaultKind::RefusingOthers`]. The refusals are between the whole seconds, in which the sender pushes.
+const REFUSAL_INTERVAL_MS: u128 = 10_000;
 
 /// A cluster with its own object store, sender and receiver.
 struct Cluster {
@@ -213,15 +215,20 @@ impl Cluster {
         if self.sender.advance(now)? {
             self.trace.lock().stored.push(now.as_secs());
         }
-        if !self.sender.is_ready(now) || self.plan.has_fault(FaultKind::LateSender, now.as_secs()) {
+        let is_refusal_due = now.as_millis() % REFUSAL_INTERVAL_MS == 500;
+        let refuses = is_refusal_due && self.plan.has_fault(FaultKind::RefusingOthers, now.as_secs());
+        let sends = self.sender.is_ready(now) && !self.plan.has_fault(FaultKind::LateSender, now.as_secs());
+        if !refuses && !sends {
             return Ok(());
         }
 
         let responding = self.machines.iter().filter(|it| matches!(it.state, State::Running | State::Isolated));
         let serving = responding.filter_map(|machine| machine.process.as_ref().filter(|it| it.app().is_some()));
         let chosen = self.world.random.lock().choice(Vec::from_iter(serving));
-        if let Some(process) = chosen {
-            self.sender.send(&self.plan, process, now);
+        match chosen {
+            Some(process) if refuses => refuse_another(process),
+            Some(process) => self.sender.send(&self.plan, process, now),
+            None => {}
         }
         Ok(())
     }

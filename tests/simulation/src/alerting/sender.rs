@@ -127,6 +127,12 @@ impl Sender {
     }
 }
 
+/// Does what a process does when it has no memory for the body of another sender of the same tenant.
+pub(super) fn refuse_another(process: &Process) {
+    let Some(app) = process.app().cloned() else { return };
+    process.spawn(async move { app.receiver.note_refusal(&TenantId::anonymous(), Duration::ZERO) });
+}
+
 /// Returns the requests of other senders that leave no place for a further one.
 async fn take_all_places(app: &App) -> Vec<Admission> {
     let tenant = TenantId::anonymous();
@@ -150,7 +156,8 @@ fn scrape(plan: &Plan, app: &App, at: Duration) -> Vec<Series> {
     let series = |metric: &str, rule: Rule, instance: usize, value: f64| {
         let instance = instance.to_string();
         let job = rule.name();
-        let labels = [("__name__", metric), ("instance", &*instance), ("job", &*job), (SOURCE_LABEL, "edge")];
+        let source = if plan.hosts_are_sources && rule == Rule::HostAbsent { &*instance } else { "edge" };
+        let labels = [("__name__", metric), ("instance", &*instance), ("job", &*job), (SOURCE_LABEL, source)];
         let labels = labels.map(|(name, value)| Label { name: name.to_owned(), value: value.to_owned() }).into();
         Series { labels, samples: vec![Sample { value, timestamp: BEGAN_MS + at.as_millis() as i64 }] }
     };
@@ -163,7 +170,7 @@ fn scrape(plan: &Plan, app: &App, at: Duration) -> Vec<Series> {
             all.push(series("up", Rule::HostAbsent, instance, 1.0));
         }
     }
-    if plan.sender_records && recorded::is_recorded(at) {
+    if plan.sender_records {
         let samples = vec![Sample { value: recorded::VALUE, timestamp: recorded::slot(app, at) }];
         all.push(Series { samples, ..series(recorded::NAME, Rule::DiskFull, 0, 0.0) });
     }

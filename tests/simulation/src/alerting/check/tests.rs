@@ -29,6 +29,10 @@ fn findings(reference: &[(u64, &str, bool)], cluster: &Trace) -> Vec<String> {
         let kind = FaultKind::Lasting { machine, state: State::Killed };
         Fault { kind, from: *OUTAGE.start(), until: *OUTAGE.end() }
     };
+    findings_with(vec![crash(0), crash(1)], reference, cluster)
+}
+
+fn findings_with(faults: Vec<Fault>, reference: &[(u64, &str, bool)], cluster: &Trace) -> Vec<String> {
     let plan = Plan {
         seed: 0,
         machines: 3,
@@ -38,8 +42,9 @@ fn findings(reference: &[(u64, &str, bool)], cluster: &Trace) -> Vec<String> {
         rules: Rule::ALL.to_vec(),
         chains_span_groups: false,
         sender_records: false,
+        hosts_are_sources: true,
         symptoms: Vec::new(),
-        faults: vec![crash(0), crash(1)],
+        faults,
     };
     let oracle = Oracle { plan: &plan, cluster, reference: &trace(reference) };
     oracle.findings().into_iter().map(|finding| finding.text).collect()
@@ -81,6 +86,20 @@ fn a_starved_scrape_delays_only_the_page_of_its_own_target_and_only_for_a_while(
     assert!(paged(640, 0).is_empty());
     assert_eq!(paged(640, 1), ["missed page: TargetDown{0}"]);
     assert_eq!(paged(680, 0), ["missed page: TargetDown{0}"]);
+}
+
+#[test]
+fn faults_that_recur_excuse_a_page_only_for_a_while() {
+    let is_overdue = |faults: &[Fault], name, delay: u64| {
+        let found = findings_with(faults.to_vec(), &[(200, name, true)], &trace(&[(200 + delay, name, true)]));
+        found.iter().any(|text| text.starts_with("overdue page"))
+    };
+    let flap = |from| Fault { kind: FaultKind::LateSender, from, until: from + 40 };
+    let flapping = Vec::from_iter((0..SECONDS).step_by(60).map(flap));
+    assert_eq!([300, 301].map(|delay| is_overdue(&flapping, "DiskFull", delay)), [false, true]);
+
+    let refusing = [Fault { kind: FaultKind::RefusingOthers, from: 0, until: SECONDS }];
+    assert_eq!([60, 61].map(|delay| is_overdue(&refusing, "HostAbsent", delay)), [false, true]);
 }
 
 #[test]

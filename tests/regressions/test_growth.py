@@ -1,9 +1,16 @@
 """Changes of the partitions, and the heads that they or stopped senders leave idle."""
 
+import itertools
+import json
+
 import pytest
-from nodes import status
+from mocks import mock_fixture  # noqa: F401
+from nodes import cluster, status
+from outages import exposition, job
 from samples import ADMIN, HOUR, MINUTE, QUICK_SEALS, START, compressed, metric, minutes, now, output, run, series, total, url, write
 from servers import eventually
+
+TARGETS = 12
 
 
 def machines(times, count=16):
@@ -95,3 +102,23 @@ def test_a_change_is_cancelled_while_it_waits_and_once_it_is_scheduled_but_not_l
     server.start()
     assert total(server.ready(), "count_over_time(m[1h])", ahead) == 32
     assert [total(server, f'm{{job="j",instance="{number}"}}', ahead) for number in range(16)] == [1] * 16
+
+
+@pytest.mark.long
+def test_the_first_scrape_of_an_era_ends_the_series_that_it_lacks(group, pharos, mock):
+    """A target that moved to another node kept its former series alive for one more interval."""
+    generation = itertools.count()
+    exporter = mock(lambda _: exposition(f'steady 1\nreplaced{{generation="{next(generation)}"}} 1\n'))
+    rules = group.folder / "rules.yml"
+    watching = [{"record": "most", "expr": "max(count by (instance) (replaced))"}]
+    rules.write_text(json.dumps({"groups": [{"name": "g", "interval": "250ms", "rules": watching}]}))
+    config = {"global": {"scrape_interval": "2s"}, "scrape_configs": [job("app", exporter, TARGETS)], "rule_files": [str(rules)]}
+    node, *_ = cluster(group, pharos, 3, "--cluster.partitions=3", "--storage.seal-interval=6s", config=json.dumps(config))
+    eventually("the targets are scraped", lambda: total(node, "steady") == TARGETS, 60)
+
+    start = (now() // 6000 + 5) * 6000
+    output(*command(pharos, node, "cluster", "grow", "--partitions=8", f"--start={start // 1000}"))
+    start = status(node)["eras"][-1]["from_ms"]
+    eventually("the era has begun", lambda: total(node, "timestamp(most)") * 1000 > start + 8000, 120)
+    assert total(node, "max_over_time(most[1h])") == 1
+    assert total(node, "steady") == TARGETS

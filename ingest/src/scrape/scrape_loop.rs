@@ -417,6 +417,10 @@ impl ScrapeLoop {
             warn!(target = spec.target.url_text, %error, "scrape commit failed");
             hindrance = hindrance.or(Hindrance::from_append(&error));
         }
+        // The next owner marks all series that it gets, and one whose timestamps lag would accept its marker.
+        if let Some(log) = log.filter(|_| !spec.config.track_timestamps_staleness) {
+            self.appender.list.pass_on(log, &spec.target, at).await;
+        }
         // Until now, rules have read the `up` of the previous scrape.
         if !is_starved {
             self.live.end_starvation(clock.now_ms());

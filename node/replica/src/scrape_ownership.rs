@@ -9,11 +9,11 @@ use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_ingest::scrape::Ownership;
 use pharos_ingest::scrape::series_lists::{ListLog, SeriesLists};
 use pharos_model::partition::TargetKey;
-use pharos_model::{LabelSet, PartitionId, TenantId};
+use pharos_model::{LabelSet, PartitionId, TenantId, TimestampMs};
 use tokio::sync::watch;
 
 use crate::local_partitions::LocalPartitions;
-use crate::ownership::OwnedPartitions;
+use crate::ownership::{OwnedPartitions, partition_of_target};
 
 /// The linger and the timeout are short, because the samples of a scrape with new series wait for the commit.
 const SENDING: SendOptions =
@@ -46,6 +46,11 @@ impl Ownership for ScrapeOwnership {
 impl ListLog for ScrapeOwnership {
     fn partition_of(&self, tenant: &TenantId, key: TargetKey) -> PartitionId {
         self.led.partition_of_target(tenant, key)
+    }
+
+    fn partition_at(&self, tenant: &TenantId, key: TargetKey, at: TimestampMs) -> PartitionId {
+        let meta = self.local.cluster.meta();
+        partition_of_target(meta, meta.schedule().era_at(at), tenant, key)
     }
 
     fn led_partitions(&self) -> Vec<PartitionId> {

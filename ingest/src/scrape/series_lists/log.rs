@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use pharos_model::partition::TargetKey;
-use pharos_model::{PartitionId, TenantId};
+use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tracing::debug;
 
 use super::super::metrics::ScrapeMetrics;
@@ -15,6 +15,9 @@ use super::table::{Change, ListKey, SeriesLists};
 pub trait ListLog: Send + Sync {
     /// Returns the partition whose leader scrapes the tenant's target with this key.
     fn partition_of(&self, tenant: &TenantId, key: TargetKey) -> PartitionId;
+
+    /// The same for the era that has the time `at`.
+    fn partition_at(&self, tenant: &TenantId, key: TargetKey, at: TimestampMs) -> PartitionId;
 
     fn led_partitions(&self) -> Vec<PartitionId>;
 

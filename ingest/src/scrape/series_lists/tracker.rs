@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use pharos_append::SeriesHandle;
+use pharos_model::TimestampMs;
 
 use super::super::metrics::ScrapeMetrics;
 use super::super::target::Target;
@@ -41,8 +42,7 @@ impl ListTracker {
 
     /// Replaces the list if it differs from the loop's series.
     pub(crate) async fn save(&self, log: &dyn ListLog, target: &Target) {
-        let Some(handles) = self.own.clone() else { return };
-        let wanted = SeriesList { handles, interval_ms: target.interval.as_millis() as i64, ends_at: None };
+        let Some(wanted) = self.own_list(target) else { return };
         if self.stored(log, target).is_none_or(|stored| stored != wanted && self.knows(&stored)) {
             commit(
                 log,
@@ -52,6 +52,19 @@ impl ListTracker {
                 &self.metrics,
             )
             .await;
+        }
+    }
+
+    /// Copies the list to the partition that has the target in a new era, if that starts within an interval of the scrape at `at`.
+    /// Ownership follows the start a moment later, so a scrape on either side of it can be the last of this loop.
+    pub(crate) async fn pass_on(&self, log: &dyn ListLog, target: &Target, at: TimestampMs) {
+        let key = target.key();
+        let interval_ms = target.interval.as_millis() as i64;
+        let next = log.partition_at(&target.tenant, key, at + interval_ms);
+        if next != log.partition_at(&target.tenant, key, at - interval_ms)
+            && let Some(list) = self.own_list(target)
+        {
+            commit(log, next, &self.key, Change::Replace(list), &self.metrics).await;
         }
     }
 
@@ -70,6 +83,10 @@ impl ListTracker {
         }
         let next = Self { own: self.own.clone(), ..Self::new(key, self.metrics.clone()) };
         Some(std::mem::replace(self, next))
+    }
+
+    fn own_list(&self, target: &Target) -> Option<SeriesList> {
+        Some(SeriesList { handles: self.own.clone()?, interval_ms: target.interval.as_millis() as i64, ends_at: None })
     }
 
     fn knows(&self, list: &SeriesList) -> bool {

@@ -36,6 +36,10 @@ impl ListLog for Leader {
         PartitionId(0)
     }
 
+    fn partition_at(&self, _: &TenantId, _: TargetKey, _: TimestampMs) -> PartitionId {
+        PartitionId(0)
+    }
+
     fn led_partitions(&self) -> Vec<PartitionId> {
         vec![PartitionId(0)]
     }

@@ -22,9 +22,7 @@ use super::{WRITE_MAX, WriteRouter, append_error, unavailable};
 impl WriteRouter {
     /// Stores those markers of a batch whose handles are of another era.
     pub(super) async fn send_moved_markers(&self, batch: &SampleBatch, route: &Route) -> Result<(), AppendError> {
-        if route.routing.has_changed_layout()
-            && let Some(markers) = Box::pin(self.relabel_markers(batch, &route.routing)).await?
-        {
+        if let Some(markers) = self.moved_markers(batch, &route.routing).await? {
             // The series exist, so neither the memory guard nor the limits apply.
             let mut ignored = AppendOutcome { handles: vec![None; markers.fresh.len()], ..AppendOutcome::default() };
             Box::pin(self.propose(&Arc::new(markers), route, Selection::default(), &mut ignored)).await?;
@@ -33,6 +31,14 @@ impl WriteRouter {
     }
 
     /// Returns a batch with the labels of the markers whose handles are of another era, if there are any.
+    pub(super) async fn moved_markers(
+        &self,
+        batch: &SampleBatch,
+        routing: &TenantRouting,
+    ) -> Result<Option<SampleBatch>, AppendError> {
+        if routing.has_changed_layout() { Box::pin(self.relabel_markers(batch, routing)).await } else { Ok(None) }
+    }
+
     async fn relabel_markers(
         &self,
         batch: &SampleBatch,

@@ -35,9 +35,18 @@ impl WriteRouter {
         route: &Route,
         outcome: &mut AppendOutcome,
     ) -> Result<(), AppendError> {
+        // A former partition that is down must not cost the scrape its samples.
+        let (moved_markers, mut failure) = match self.moved_markers(markers, &route.routing).await {
+            Ok(moved) => (moved.map(Arc::new), None),
+            Err(error) => (None, Some(error)),
+        };
+        let markers = route.routing.without_old_handles(Arc::clone(markers));
+        // The markers come last, because a series that has continued under a new handle must reject its marker.
+        let mut batches = vec![(samples, true), (&markers, false)];
+        batches.extend(moved_markers.as_ref().map(|moved| (moved, false)));
+
         let mut shares = BTreeMap::<usize, Share>::new();
-        for (batch, has_samples) in [(samples, true), (&route.routing.without_old_handles(Arc::clone(markers)), false)]
-        {
+        for (batch, has_samples) in batches {
             for PartitionParts { partition, parts } in self.split_all(batch, route).await? {
                 self.check_space(partition)?;
                 let share = shares.entry(partition).or_default();
@@ -54,7 +63,6 @@ impl WriteRouter {
 
         let outbox = (shares.len() > 1).then(|| self.cluster.outbox());
         let commit = |(partition, share)| self.commit_share(partition, share, route, samples.linger, outbox.as_ref());
-        let mut failure = None;
         for committed in join_all(shares.into_iter().map(commit)).await {
             match committed {
                 Ok(responses) => {
@@ -70,11 +78,7 @@ impl WriteRouter {
         if !outcome.unknown_handles.is_empty() {
             return Ok(());
         }
-        match failure {
-            Some(error) => Err(error),
-            // These markers come last, because a series that has continued under a new handle must reject its marker.
-            None => self.send_moved_markers(markers, route).await,
-        }
+        failure.map_or(Ok(()), Err)
     }
 
     async fn split_all(&self, batch: &Arc<SampleBatch>, route: &Route) -> Result<Vec<PartitionParts>, AppendError> {

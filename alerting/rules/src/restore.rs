@@ -1,6 +1,7 @@
 //! Restoring a group's state from the series that it wrote. This is used after a node failure or restart, and after
 //! migrating from a Prometheus whose samples were imported.
 
+mod authorship;
 pub(crate) mod takeover;
 
 use std::collections::BTreeSet;
@@ -45,15 +46,25 @@ pub(crate) fn pause_max(interval_ms: i64) -> i64 {
 }
 
 /// Reconstructs the state of a group after its last evaluation on any node, as far as its series allow.
+///
+/// A series that is not `listed` in the Raft log counts only if a rule returns it, because the group would mark it stale.
+/// An emergency evaluation has no log, and stores no marker.
 pub async fn restore(
     configured: &ConfiguredGroup,
     store: &dyn Store,
     now: TimestampMs,
     outage: OutageOptions,
+    listed: Option<&BTreeSet<LabelSet>>,
 ) -> Result<GroupState, String> {
-    let restorer = Restorer { configured, slots: configured.slots(), now, outage };
+    let mut restorer = Restorer::new(configured, now, outage);
     let recorded = restorer.newest(store, false, restorer.pause_max()).await?;
     let of_alerts = restorer.newest(store, true, outage.tolerance_ms.max(restorer.pause_max())).await?;
+    if let Some(listed) = listed {
+        let needs_proof = |sample: &&NewSample| restorer.goes_on(sample) && !listed.contains(&sample.labels);
+        let unlisted: Vec<&NewSample> = recorded.iter().chain(&of_alerts).filter(needs_proof).collect();
+        restorer.unproven = authorship::unproven(&configured.group, store, unlisted).await;
+    }
+
     let mut state = restorer.state(recorded, of_alerts);
     if state.slot.is_none()
         && let Err(error) = restorer.resume_abandoned(store, &mut state).await
@@ -77,7 +88,7 @@ pub(crate) async fn restore_added_rules(
     let rules = added.iter().map(|at| configured.group.rules[*at].clone()).collect();
     let configured = &ConfiguredGroup { group: Group { rules, ..configured.group.clone() }, ..configured.clone() };
 
-    let restorer = Restorer { configured, slots: configured.slots(), now, outage };
+    let restorer = Restorer::new(configured, now, outage);
     let samples = restorer.newest(store, true, outage.tolerance_ms.max(restorer.pause_max())).await?;
 
     for (at, restored) in added.into_iter().zip(restorer.state(Vec::new(), samples).rules) {
@@ -106,7 +117,8 @@ pub(crate) async fn series_of_removed_rules(
         Rule::Recording(RecordingRule { name, query: expression.clone(), source: expression, labels, metadata: None })
     });
     let group = Group { rules: rules.collect(), ..configured.group.clone() };
-    Ok(restore(&ConfiguredGroup { group, ..configured.clone() }, store, now, outage).await?.open_series())
+    let configured = ConfiguredGroup { group, ..configured.clone() };
+    Ok(restore(&configured, store, now, outage, Some(&BTreeSet::new())).await?.open_series())
 }
 
 struct Restorer<'a> {
@@ -114,9 +126,15 @@ struct Restorer<'a> {
     slots: Slots,
     now: TimestampMs,
     outage: OutageOptions,
+    /// The series at the group's slots that another server may have written.
+    unproven: BTreeSet<LabelSet>,
 }
 
-impl Restorer<'_> {
+impl<'a> Restorer<'a> {
+    fn new(configured: &'a ConfiguredGroup, now: TimestampMs, outage: OutageOptions) -> Self {
+        Self { configured, slots: configured.slots(), now, outage, unproven: BTreeSet::new() }
+    }
+
     fn pause_max(&self) -> i64 {
         pause_max(self.configured.interval_ms)
     }
@@ -212,11 +230,12 @@ impl Restorer<'_> {
         state
     }
 
-    /// Returns whether a sample is recent and was written by this group. Other writers may use the same metric names,
-    /// but their samples do not fall on this group's slots.
+    /// Returns whether a sample is recent and was written by this group.
     fn goes_on(&self, sample: &NewSample) -> bool {
         let slot = self.slot_of(sample);
-        self.slots.newest(slot) == slot && self.now - slot <= self.pause_max()
+        self.slots.newest(slot) == slot
+            && self.now - slot <= self.pause_max()
+            && !self.unproven.contains(&sample.labels)
     }
 
     fn slot_of(&self, sample: &NewSample) -> TimestampMs {

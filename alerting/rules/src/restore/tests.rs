@@ -2,6 +2,7 @@ use pharos_promql::ParserOptions;
 
 use super::super::check::{UnknownKeys, read_groups};
 use super::*;
+use crate::testing::Metrics;
 
 const MINUTE: i64 = 60_000;
 const OUTAGE: OutageOptions = OutageOptions { tolerance_ms: 60 * MINUTE, grace_ms: 10 * MINUTE };
@@ -23,7 +24,7 @@ fn restored(configured: &ConfiguredGroup, series: &[&[(&str, &str)]], after: i64
         let value = if is_since { active_at.div_euclid(1000) as f64 } else { 1.0 };
         NewSample { labels, ts: last, point: Point::Float(value) }
     };
-    let restorer = Restorer { configured, slots: configured.slots(), now: last + after * MINUTE + 10, outage: OUTAGE };
+    let restorer = Restorer::new(configured, last + after * MINUTE + 10, OUTAGE);
     let (of_alerts, recorded) =
         series.iter().map(sample).partition(|sample: &NewSample| sample.labels.get(ALERT_NAME).is_some());
     (restorer.state(recorded, of_alerts), last)
@@ -90,7 +91,7 @@ fn only_a_firing_alert_of_a_prometheus_waits_for_the_first_scrapes() {
         let point = Point::Float(((ts - 20 * MINUTE) / 1000) as f64);
         let sample = NewSample { labels: LabelSet::from_pairs(SINCE.iter().copied()), ts, point };
         let now = ts + 2 * MINUTE;
-        let restorer = Restorer { configured: &configured, slots: configured.slots(), now, outage: OUTAGE };
+        let restorer = Restorer::new(&configured, now, OUTAGE);
         let mut after_reload = GroupState::new(&configured.group);
         restorer.add_abandoned(&mut after_reload, &sample);
         let after_stop = restorer.state(Vec::new(), vec![sample]);
@@ -99,6 +100,29 @@ fn only_a_firing_alert_of_a_prometheus_waits_for_the_first_scrapes() {
             assert_eq!(until, Some(now + wait_ms), "for: {hold}");
         }
     }
+}
+
+#[tokio::test]
+async fn the_series_of_a_cluster_with_the_same_rule_file_are_not_taken_over() {
+    let configured = configured("{alert: A, expr: up}, {record: r, expr: up}");
+    let last = configured.slots().newest(1_700_000_000_000);
+    let store = Metrics::default();
+    store.put("up", "own", last - 1, 1.0);
+    for writer in ["own", "other"] {
+        let of_alert = [("a", writer), ("alertname", "A")];
+        store.put("r", writer, last, 1.0);
+        store.put_series(LabelSet::from_pairs(of_alert).with(METRIC_NAME, ALERTS_FOR_STATE), last, 0.0);
+        store.put_series(
+            LabelSet::from_pairs(of_alert).with(METRIC_NAME, ALERTS).with("alertstate", "firing"),
+            last,
+            1.0,
+        );
+    }
+
+    let state = restore(&configured, &store, last + 10, OUTAGE, Some(&BTreeSet::new())).await.unwrap();
+    let open = state.open_series();
+    let series = open.iter().chain(state.rules[0].alerts.keys());
+    assert_eq!(Vec::from_iter(series.map(|labels| labels.get_or_empty("a"))), ["own"; 4]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! What a new leader does before its first regular evaluation: it restores the group's state, and fills in missed slots.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -31,9 +32,9 @@ impl GroupRunner {
             }
         };
 
-        let Some(replicated) = replicated else { return self.series(changes).await };
+        let Some(replicated) = replicated else { return self.series(BTreeSet::new(), changes).await };
         let Some((mut state, needs_series)) = self.resumed(&replicated).await else {
-            let state = self.series(changes).await?;
+            let state = self.series(BTreeSet::new(), changes).await?;
             return Some(GroupState { record_id: Some(replicated.record_id), ..state });
         };
 
@@ -45,7 +46,8 @@ impl GroupRunner {
 
         if needs_series {
             let before = Mutex::new(before);
-            state.add_series(self.while_notifying(&before, self.series(changes)).await?);
+            let series = self.series(state.open_series(), changes);
+            state.add_series(self.while_notifying(&before, series).await?);
             let store = &*self.ports.store;
             let removed =
                 series_of_removed_rules(&self.configured, &replicated, store, self.now(), self.settings.outage);
@@ -85,10 +87,11 @@ impl GroupRunner {
         }
     }
 
-    /// Restores the group's state from its own series, retrying on errors.
-    async fn series(&self, changes: &mut watch::Receiver<u64>) -> Option<GroupState> {
+    /// Restores the group's state from its own series, of which the Raft log has `listed` some. It retries on errors.
+    async fn series(&self, listed: BTreeSet<LabelSet>, changes: &mut watch::Receiver<u64>) -> Option<GroupState> {
+        let listed = self.ports.log.is_some().then_some(&listed);
         loop {
-            match restore(&self.configured, &*self.ports.store, self.now(), self.settings.outage).await {
+            match restore(&self.configured, &*self.ports.store, self.now(), self.settings.outage, listed).await {
                 Ok(state) => return Some(state),
                 Err(error) => self.pause(&error, changes).await?,
             }

@@ -28,7 +28,7 @@ from outages import (
     start,
     wait_for_evaluations,
 )
-from samples import compressed, metric, now, query, series, total, write
+from samples import compressed, metric, now, push_document, query, series, total, write
 from servers import eventually, free_port
 
 TARGETS = 12
@@ -141,6 +141,60 @@ def test_pushes_that_are_refused_for_lack_of_capacity_page_nobody(group, pharos,
         eventually("the hold ends", lambda: "inputHealth" not in rules_of(node)["Goes"], PATIENCE)
         sender.hosts = [host for host in sender.hosts if host != "Goes"]
         eventually("the silent host pages", lambda: firing() == ["Heartbeat", "Goes"], PATIENCE)
+
+
+@pytest.mark.long
+def test_the_refused_pushes_of_one_sender_do_not_hide_the_death_of_another(group, pharos):
+    """The alert waited for five minutes, which each restart began again."""
+    (group.folder / "rules.yml").write_text(rule_file([{"alert": "Dead", "expr": "absent_over_time(heartbeat{site='eu'}[10s])"}]))
+    config = f"global: {{evaluation_interval: 1s}}\nrule_files: [{group.folder}/rules.yml]"
+    [node] = cluster(group, pharos, 1, "--memory.limit=256MB", config=config)
+    push_document(node, "limits.yml", json.dumps({"default": {"source_label": "site"}}))
+    sites = ["eu", "us"]
+    large = Sender(node, [f"{number:0200}" for number in range(2000)])
+
+    def refuse():
+        with ExitStack() as connections:
+            stall_uploads(node, connections)
+            large.batch = []
+            large.send()
+
+    with repeating(lambda: node.write(compressed(*(series("heartbeat", [now()], site=site) for site in sites))), 1), repeating(refuse, 5):
+        eventually("pushes are refused", lambda: large.refused_at and total(node, "heartbeat") == 2, PATIENCE)
+        eventually("no site is absent", lambda: not rules_of(node)["Dead"]["alerts"], PATIENCE)
+        sites.remove("eu")
+        eventually("the dead site pages", lambda: rules_of(node)["Dead"]["alerts"], 70)
+
+
+@pytest.mark.long
+def test_a_ratio_of_a_scraped_and_a_pushed_series_does_not_page_after_an_outage(group, pharos, mock):
+    """Only the sender fills its hole, but a thin range was taken to cancel out in every ratio."""
+    skew = {"alert": "Skew", "expr": "abs(sum(rate(requests_total[20s])) / sum(rate(balancer_total[20s])) - 1) > 0.4"}
+    (group.folder / "rules.yml").write_text(rule_file([skew]))
+    scraped = job("app", mock(lambda _: exposition(f"requests_total {now()}\n")), 1)
+    timing = {"scrape_interval": "1s", "evaluation_interval": "1s"}
+    config = json.dumps({"global": timing, "scrape_configs": [scraped], "rule_files": [f"{group.folder}/rules.yml"]})
+    node = group.pharos(pharos, config=config).ready()
+    queued = []
+
+    def push():
+        queued.append(now())
+        with suppress(OSError):
+            if node.write(compressed(*(series("balancer_total", [at], float(at)) for at in queued)))[0] == 204:
+                queued.clear()
+
+    def have_ranges_filled():
+        return total(node, "count(rate(requests_total[20s]) > 950) + count(rate(balancer_total[20s]) > 950)") == 2
+
+    with repeating(push, 1):
+        eventually("the ranges have filled", have_ranges_filled, PATIENCE)
+        eventually("the alerts of the start are over", lambda: not query(node, "ALERTS"), PATIENCE)
+        stopped_at = now()
+        node.kill()
+        time.sleep(25)
+        revive([node])
+        eventually("the ranges have filled again", have_ranges_filled, PATIENCE)
+        assert query(node, f"count_over_time(ALERTS[{now() - stopped_at}ms])") == []
 
 
 @pytest.mark.long

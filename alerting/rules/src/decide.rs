@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use pharos_model::LabelSet;
 use pharos_model::vector::Element;
-use pharos_model::{LabelSet, TimestampMs};
 
 use crate::alert::{ALERT_NAME, AlertState};
 use crate::doubt::{Doubt, Doubts, Effect};
-use crate::gap::{CATCH_UP_MS, HOLD_MAX_MS};
 use crate::group::AlertingRule;
 use crate::late_sources::LateSources;
 use crate::state::RuleState;
@@ -19,36 +18,25 @@ pub struct Decision {
     pub trusted: Vec<Element>,
     /// The doubt about one of the other results, if there are any.
     pub withheld: Option<Doubt>,
-    /// For how long each result with a [bounded](Doubt::is_bounded) doubt has had one.
-    pub withheld_for_ms: BTreeMap<LabelSet, i64>,
     /// The active and the restored alerts that stay as they are, unless a trusted result returns them.
     pub protected: BTreeMap<LabelSet, Doubt>,
 }
 
-/// `state` is that of the rule before the evaluation at `now` that has returned `results`.
+/// `state` is that of the rule before the evaluation that has returned `results`.
 pub fn decide(
     rule: &AlertingRule,
     state: &RuleState,
     results: Vec<Element>,
     doubts: &Doubts,
     late: &[LateSources],
-    now: TimestampMs,
 ) -> Decision {
     if doubts.is_empty() && late.is_empty() {
         return Decision { trusted: results, ..Decision::default() };
     }
 
-    // Only the time in which the rule runs counts, or an outage would use up the hold that is needed after it.
-    let elapsed_ms = state.evaluated_at.map_or(0, |at| (now - at).clamp(0, CATCH_UP_MS));
     let mut decision = Decision::default();
     for result in results {
-        let mut doubt = doubts.withholding(&result);
-        if doubt.is_some_and(|doubt| doubt.is_bounded) {
-            let for_ms = state.withheld_for_ms.get(&result.labels).map_or(0, |for_ms| for_ms + elapsed_ms);
-            decision.withheld_for_ms.insert(result.labels.clone(), for_ms);
-            doubt = doubt.filter(|_| for_ms < HOLD_MAX_MS);
-        }
-        match doubt {
+        match doubts.withholding(&result) {
             Some(doubt) => decision.withheld = decision.withheld.or_else(|| Some(doubt.clone())),
             None => decision.trusted.push(result),
         }

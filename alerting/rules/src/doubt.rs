@@ -29,9 +29,6 @@ pub struct Doubt {
     pub problem: Arc<str>,
     /// Whether the samples are expected within seconds.
     pub is_temporary: bool,
-    /// Whether the results are withheld only for a bounded time, because series with current samples contribute to them
-    /// too, or because the samples are only late.
-    pub is_bounded: bool,
 }
 
 /// The results that are in doubt. Each is identified by the values of some of its labels.
@@ -40,11 +37,7 @@ pub struct Doubts(BTreeMap<LabelNames, HashMap<LabelSet, Doubt>>);
 
 impl Doubt {
     pub fn new(effect: Effect, problem: impl Into<Arc<str>>) -> Self {
-        Self { effect, series: None, problem: problem.into(), is_temporary: false, is_bounded: false }
-    }
-
-    fn strength(&self) -> (Effect, bool) {
-        (self.effect, !self.is_bounded)
+        Self { effect, series: None, problem: problem.into(), is_temporary: false }
     }
 
     pub fn reason(&self) -> String {
@@ -100,7 +93,7 @@ impl Doubts {
     /// Returns the doubt with the strongest effect on a result.
     pub fn about(&self, result: &LabelSet) -> Option<&Doubt> {
         let all = self.0.iter().filter_map(|(names, doubts)| doubts.get(&result.filter(|name| names.contains(name))));
-        all.max_by_key(|doubt| doubt.strength())
+        all.max_by_key(|doubt| doubt.effect)
     }
 
     /// Returns the doubt that keeps a result from counting as returned.
@@ -125,7 +118,7 @@ impl Doubts {
     fn insert(&mut self, names: &LabelNames, labels: &LabelSet, doubt: &Doubt) {
         let key = labels.filter(|name| names.contains(name));
         let known = self.0.entry(names.clone()).or_default().entry(key).or_insert_with(|| doubt.clone());
-        if known.strength() < doubt.strength() {
+        if known.effect < doubt.effect {
             *known = doubt.clone();
         }
     }

@@ -11,6 +11,7 @@ use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 pub use self::delays::Delay;
+pub(crate) use self::delays::is_overtaken;
 pub use self::outage::Outage;
 pub(crate) use self::starvation::failed_targets;
 pub use self::starvation::{Starvations, StarvedTarget};
@@ -26,7 +27,7 @@ pub const RELAPSE_MS: i64 = 30_000;
 /// long before a gap has ended by itself.
 pub const CATCH_UP_MS: i64 = 120_000;
 /// No gap holds anything back for longer than this after its end, and no failed scrape or write after its start.
-/// Neither is a result withheld for longer while some of its series have current samples.
+/// Neither do gaps that follow each other withhold a result for longer.
 pub const HOLD_MAX_MS: i64 = 300_000;
 /// While another node is missing, a longer pause between a node's observations may itself have cost the quorum. An
 /// observation takes up to four seconds.
@@ -244,12 +245,23 @@ impl Gap {
             || self.failed_target(input, at).is_some()
     }
 
-    /// Returns whether failed scrapes have lately held `input` for as long as they may. Further ones then hold nothing,
-    /// because targets that fail in turn would hold an aggregate for ever.
+    /// Returns whether this gap has held `input` so long ago that no gap of its kind may withhold a result at `at`. Faults
+    /// that recur would otherwise do so for ever. An outage counts only once it has ended, because its hold follows it.
     pub(crate) fn has_used_up_hold(&self, input: &Input, at: TimestampMs) -> bool {
-        let Cause::FailedScrapes { job, instance, .. } = &self.cause else { return false };
-        let is_lately = self.from_ms < at - HOLD_MAX_MS && self.to_ms > at - 2 * HOLD_MAX_MS;
-        is_lately && input.allows("job", job) && input.allows("instance", instance)
+        let then = at - HOLD_MAX_MS;
+        match &self.cause {
+            Cause::DelayedPushes { .. } => self.may_affect(input, then),
+            Cause::FailedScrapes { job, instance, .. } => {
+                let is_lately = self.from_ms < then && self.to_ms > then - HOLD_MAX_MS;
+                is_lately && input.allows("job", job) && input.allows("instance", instance)
+            }
+            _ => self.to_ms < then && self.effect_on_window(input, then).is_some(),
+        }
+    }
+
+    /// Returns the times in which only a series without a hole has samples.
+    pub(crate) fn hole(&self) -> TimeRange {
+        TimeRange::new(self.from_ms + ONSET_MS, self.to_ms - ONGOING_MS)
     }
 }
 

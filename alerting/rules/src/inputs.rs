@@ -51,6 +51,8 @@ pub struct Input {
     pub fires_when_low: bool,
     /// Whether it is part of a ratio or a quantile, in which a gap in all series cancels out.
     pub is_ratio: bool,
+    /// Whether it reads a recording rule, whose own selectors are inputs too.
+    pub is_recorded: bool,
     /// How much earlier the recording rules between the selector and the expression may have run.
     pub lag_ms: i64,
 }
@@ -171,6 +173,7 @@ impl Input {
 
         match name {
             "info" => return Err("it uses the function info".to_owned()),
+            "abs" => self.fires_when_low = true,
             "max_over_time" | "min_over_time" => self.needs_most_samples = true,
             "avg_over_time" | "quantile_over_time" => {
                 self.needs_most_samples = true;

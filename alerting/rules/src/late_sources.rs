@@ -21,6 +21,8 @@ pub struct LateSources {
     pub missing_from: Option<BTreeMap<String, TimestampMs>>,
     /// A source that has been missing since before this time no longer holds its alerts.
     pub holds_from_ms: TimestampMs,
+    /// The newest timestamp that any source has got through.
+    pub progress_ms: Option<TimestampMs>,
 }
 
 impl LateSources {
@@ -72,7 +74,7 @@ mod tests {
 
     fn late(missing: &[(&str, TimestampMs)]) -> LateSources {
         let missing_from = Some(missing.iter().map(|(name, from_ms)| ((*name).to_owned(), *from_ms)).collect());
-        LateSources { label: "cluster".to_owned(), missing_from, holds_from_ms: 100 }
+        LateSources { label: "cluster".to_owned(), missing_from, holds_from_ms: 100, progress_ms: None }
     }
 
     #[test]

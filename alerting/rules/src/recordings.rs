@@ -52,6 +52,7 @@ impl Recordings {
         while let Some(reader) = inputs.get(next).cloned() {
             let named = fixed_name(&reader.matchers).and_then(|name| by_name.get(name)).into_iter().flatten();
             for recording in named.filter(|it| it.labels.iter().all(|(name, value)| reader.allows(name, value))) {
+                inputs[next].is_recorded = true;
                 inputs.extend(inputs::of_expression_in(&recording.expression, recording.place_in(&reader))?);
                 if inputs.len() > INPUTS_MAX {
                     return Err(format!("it has more than {INPUTS_MAX} selectors"));

@@ -56,8 +56,6 @@ pub struct RuleState {
     pub took: Duration,
     /// Alerts from before an outage, which may still be resumed.
     pub(crate) restored_alerts: BTreeMap<LabelSet, RestoredAlert>,
-    /// For how long each result has been withheld although some of its series have current samples.
-    pub(crate) withheld_for_ms: BTreeMap<LabelSet, i64>,
     /// The alerts that the last evaluation has left as they were, because their input is in doubt.
     pub(crate) held: Arc<BTreeSet<LabelSet>>,
     /// When the rule holds no alert any more, at the latest. It is not known while the cause lasts.

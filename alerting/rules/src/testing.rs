@@ -1,4 +1,5 @@
-//! Test doubles for rules: a store whose only expressions are metric names and `count(up)`, and an in-memory state log.
+//! Test doubles for rules: a store whose only expressions are metric names, `count(up)` and [`RATIO`], and an in-memory
+//! state log.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,6 +20,9 @@ use crate::record::{Command, GroupKey, Record, ReplicatedGroup};
 use crate::snapshot::{ApplyResult, ReplicatedGroups};
 use crate::state_log::{StateLog, WriteError};
 use crate::store::{NewSample, RejectedSample, RuleInput, Store};
+
+/// It returns the series of `scraped`.
+pub(crate) const RATIO: &str = "abs(rate(scraped[1m]) / rate(pushed[1m]) - 1) > 0.4";
 
 type Series = BTreeMap<LabelSet, BTreeMap<TimestampMs, Point>>;
 
@@ -74,6 +78,7 @@ impl Store for Metrics {
             match expression {
                 "broken" => return Err("no such thing".to_owned()),
                 "fatal" => panic!("a mistake"),
+                RATIO => return self.query("scraped", at).await,
                 _ => {}
             }
             let (after, failure) = *self.responses.lock().unwrap();

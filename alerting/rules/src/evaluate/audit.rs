@@ -2,21 +2,48 @@
 //! gap, it reads nothing.
 
 use std::collections::HashSet;
+use std::mem::discriminant;
 
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use tracing::warn;
 
 use super::{EvaluationContext, EvaluationSlot};
 use crate::doubt::{Doubt, Doubts, Effect};
-use crate::gap::{CATCH_UP_MS, Cause, Gap, effect_of_old_samples, effect_of_thin_range, failed_targets, target_of};
+use crate::gap::{
+    CATCH_UP_MS, Cause, Gap, HOLD_MAX_MS, effect_of_old_samples, effect_of_thin_range, failed_targets, is_overtaken,
+    target_of,
+};
 use crate::group::AlertingRule;
 use crate::input_warning::{InputWarning, InputWarningKind};
 use crate::inputs::{self, Input};
+use crate::late_sources::LateSources;
+use crate::state::RuleState;
+use crate::store::{NewSample, Store};
+
+/// The audit of one evaluation. Its bounds follow from the times of gaps and samples, so a new leader finds the same.
+struct Audit<'a> {
+    store: &'a dyn Store,
+    gaps: &'a [Gap],
+    at: TimestampMs,
+    /// The newest timestamp that a tracked sender has got through.
+    progress_ms: Option<TimestampMs>,
+    /// Whether the rule's previous evaluation has failed, so that an outage which seems open may just have ended.
+    has_just_resumed: bool,
+    doubts: &'a mut Doubts,
+    has_looked_up: bool,
+}
 
 impl EvaluationContext<'_> {
     /// Returns whether it has looked series up. A lookup may find a sample that an earlier query has not seen, so it
     /// vouches only for later queries.
-    pub(super) async fn audit(&self, now: EvaluationSlot<'_>, rule: &AlertingRule, doubts: &mut Doubts) -> bool {
+    pub(super) async fn audit(
+        &self,
+        now: EvaluationSlot<'_>,
+        rule: &AlertingRule,
+        state: &RuleState,
+        late: &[LateSources],
+        doubts: &mut Doubts,
+    ) -> bool {
         let mut gaps = self.store.gaps();
         if let Some(gap) = gaps.iter().find(|gap| gap.holds_all_resolutions(now.slot)) {
             doubts.add_for_labels(&LabelSet::empty(), Doubt::new(Effect::HoldsResolution, gap.describe()));
@@ -27,7 +54,19 @@ impl EvaluationContext<'_> {
             return false;
         }
 
-        let checked = Box::pin(self.check_inputs(now, rule, &gaps, doubts)).await;
+        let audit = Audit {
+            store: self.store,
+            gaps: &gaps,
+            at: now.samples(),
+            progress_ms: late.iter().filter_map(|sources| sources.progress_ms).max(),
+            has_just_resumed: state.failing_since.is_some(),
+            doubts: &mut *doubts,
+            has_looked_up: false,
+        };
+        let checked = match self.inputs_of(now, &rule.source) {
+            Ok(inputs) => Box::pin(audit.check(&inputs)).await,
+            Err(error) => Err(error),
+        };
         if let Err(error) = &checked
             && let Some(gap) = gaps.iter().find(|gap| gap.holds_unchecked(now.samples()))
         {
@@ -69,108 +108,130 @@ impl EvaluationContext<'_> {
             None => inputs::of_expression(expression),
         }
     }
+}
 
-    /// This and the following checks return whether they have looked series up.
-    async fn check_inputs(
-        &self,
-        now: EvaluationSlot<'_>,
-        rule: &AlertingRule,
-        gaps: &[Gap],
-        doubts: &mut Doubts,
-    ) -> Result<bool, String> {
-        let inputs = self.inputs_of(now, &rule.source)?;
-        let mut has_looked_up = false;
-        for input in &inputs {
-            for gap in gaps {
-                has_looked_up |= self.check_input(input, gap, now.samples(), doubts).await?;
+impl Audit<'_> {
+    /// Returns whether it has looked series up.
+    async fn check(mut self, inputs: &[Input]) -> Result<bool, String> {
+        for input in inputs {
+            for gap in self.gaps {
+                self.check_input(input, gap).await?;
             }
-            has_looked_up |= self.check_targets(input, gaps, now.samples(), doubts).await?;
+            self.check_targets(input).await?;
         }
-        Ok(has_looked_up)
+        for gap in self.gaps {
+            self.check_ratios(inputs, gap).await?;
+        }
+        Ok(self.has_looked_up)
+    }
+
+    async fn newest(&mut self, input: &Input, range: TimeRange) -> Result<Vec<NewSample>, String> {
+        self.has_looked_up = true;
+        self.store.newest(input.matchers.clone(), range).await
+    }
+
+    fn is_hold_used_up(&self, input: &Input, gap: &Gap) -> bool {
+        let is_alike = |other: &Gap| discriminant(&other.cause) == discriminant(&gap.cause);
+        self.gaps.iter().any(|other| is_alike(other) && other.has_used_up_hold(input, self.at))
     }
 
     /// Doubts the results whose range the gap has thinned, and those of the series without a current sample.
-    async fn check_input(
-        &self,
-        input: &Input,
-        gap: &Gap,
-        at: TimestampMs,
-        doubts: &mut Doubts,
-    ) -> Result<bool, String> {
-        if let Some(effect) = gap.effect_on_window(input, at) {
-            let problem = format!("the rule reads a gap: {}", gap.describe());
-            // The holds of several delays can follow each other without a pause.
-            let doubt = Doubt { is_bounded: gap.is_delay(), ..Doubt::new(effect, problem) };
-            doubts.add_for_labels(&LabelSet::empty(), doubt);
+    async fn check_input(&mut self, input: &Input, gap: &Gap) -> Result<(), String> {
+        if let Some(effect) = gap.effect_on_window(input, self.at) {
+            let effect = if self.is_hold_used_up(input, gap) { Effect::HoldsEnd } else { effect };
+            let doubt = Doubt::new(effect, format!("the rule reads a gap: {}", gap.describe()));
+            self.doubts.add_for_labels(&LabelSet::empty(), doubt);
         }
 
-        let Some(range) = gap.lookup(input, at) else { return Ok(false) };
-        let doubt = Doubt::new(effect_of_old_samples(input), format!("has no current sample: {}", gap.describe()));
-        self.check_series(input, gap, range, &doubt, doubts).await?;
-
-        let Some(range) = gap.midway_lookup(input, at) else { return Ok(true) };
-        let doubt = Doubt::new(effect_of_thin_range(input), format!("has too few samples: {}", gap.describe()));
-        self.check_series(input, gap, range, &doubt, doubts).await?;
-        Ok(true)
+        if let Some(range) = gap.lookup(input, self.at) {
+            let doubt = Doubt::new(effect_of_old_samples(input), format!("has no current sample: {}", gap.describe()));
+            self.check_series(input, gap, range, doubt).await?;
+        }
+        if let Some(range) = gap.midway_lookup(input, self.at) {
+            let doubt = Doubt::new(effect_of_thin_range(input), format!("has too few samples: {}", gap.describe()));
+            self.check_series(input, gap, range, doubt).await?;
+        }
+        Ok(())
     }
 
     /// Adds `doubt` for each series that has no current sample at the end of `range`, with at most the effect of that series.
-    async fn check_series(
-        &self,
-        input: &Input,
-        gap: &Gap,
-        range: TimeRange,
-        doubt: &Doubt,
-        doubts: &mut Doubts,
-    ) -> Result<(), String> {
-        let mut current = Vec::new();
+    async fn check_series(&mut self, input: &Input, gap: &Gap, range: TimeRange, doubt: Doubt) -> Result<(), String> {
+        let result_of = |series: &LabelSet| series.filter(|name| input.preserved.contains(name));
+        let mut with_current_series = HashSet::new();
         let mut old = Vec::new();
-        for newest in self.store.newest(input.matchers.clone(), range).await? {
+        for newest in self.newest(input, range).await? {
             match gap.effect_of_series(input, newest.ts, range.end_ms) {
-                Some(effect) => old.push((newest.labels, effect.min(doubt.effect))),
-                None => current.push(newest.labels),
+                Some(effect) => old.push((newest, effect.min(doubt.effect))),
+                None => with_current_series.extend([result_of(&newest.labels)]),
             }
         }
-        if old.is_empty() {
-            return Ok(());
-        }
 
-        let result_of = |series: &LabelSet| series.filter(|name| input.preserved.contains(name));
-        let with_current_series: HashSet<LabelSet> = current.iter().map(result_of).collect();
-        for (series, effect) in old {
-            let has_current_series = with_current_series.contains(&result_of(&series));
+        let is_used_up = self.is_hold_used_up(input, gap);
+        let is_long_open = gap.is_open && self.at > gap.from_ms + HOLD_MAX_MS && !self.has_just_resumed;
+        for (NewSample { labels, ts, .. }, effect) in old {
+            let has_current_series = with_current_series.contains(&result_of(&labels));
             if has_current_series && gap.is_chronic(range.end_ms) {
                 continue;
             }
 
-            // A sender can stay behind for as long as an overload lasts.
-            let is_bounded = has_current_series || gap.is_delay();
-            doubts.add(input, series, Doubt { effect, is_bounded, ..doubt.clone() });
+            let is_overdue = if gap.is_delay() {
+                // An absence has a bound of its own, because the newest sample shows when it began.
+                let is_newly_absent = input.is_tested_for_absence && range.end_ms - ts <= HOLD_MAX_MS;
+                is_used_up && !is_newly_absent || self.progress_ms.is_some_and(|ms| is_overtaken(input, ts, ms))
+            } else {
+                has_current_series && is_long_open
+            };
+            let effect = if is_overdue { Effect::HoldsEnd } else { effect };
+            self.doubts.add(input, labels, Doubt { effect, ..doubt.clone() });
+        }
+        Ok(())
+    }
+
+    /// Doubts the ratios in which a thin range does not cancel out. A sender fills its hole, for example, and scrapes cannot.
+    async fn check_ratios(&mut self, inputs: &[Input], gap: &Gap) -> Result<(), String> {
+        let at = self.at;
+        let sides: Vec<&Input> = inputs.iter().filter(|input| input.is_ratio && !input.is_recorded).collect();
+        let is_thin = |input: &Input| gap.is_lasting() && gap.effect_on_window(input, at).is_some();
+        if !sides.iter().any(|input| input.fires_when_low && is_thin(input) && !self.is_hold_used_up(input, gap)) {
+            return Ok(());
+        }
+
+        let doubt = Doubt::new(Effect::HoldsAll, format!("has fewer samples than others: {}", gap.describe()));
+        let mut with_whole_series = Doubts::default();
+        let mut with_hole = Vec::new();
+        for input in sides {
+            let filled = self.newest(input, gap.hole()).await?;
+            let filled: HashSet<LabelSet> = filled.into_iter().map(|newest| newest.labels).collect();
+            let end_ms = input.window(at).end_ms;
+            for NewSample { labels, .. } in self.newest(input, TimeRange::new(end_ms - CATCH_UP_MS, end_ms)).await? {
+                if !is_thin(input) || filled.contains(&labels) {
+                    with_whole_series.add(input, labels, doubt.clone());
+                } else if input.fires_when_low {
+                    with_hole.push((input, labels));
+                }
+            }
+        }
+
+        for (input, series) in with_hole.into_iter().filter(|(_, series)| with_whole_series.about(series).is_some()) {
+            self.doubts.add(input, series, doubt.clone());
         }
         Ok(())
     }
 
     /// Doubts the results of the targets whose scrapes Pharos has failed.
-    async fn check_targets(
-        &self,
-        input: &Input,
-        gaps: &[Gap],
-        at: TimestampMs,
-        doubts: &mut Doubts,
-    ) -> Result<bool, String> {
-        let targets = failed_targets(gaps, input, at);
-        let Some(first) = targets.values().min_by_key(|gap| gap.from_ms) else { return Ok(false) };
+    async fn check_targets(&mut self, input: &Input) -> Result<(), String> {
+        let targets = failed_targets(self.gaps, input, self.at);
+        let Some(first) = targets.values().copied().min_by_key(|gap| gap.from_ms) else { return Ok(()) };
         let doubt = Doubt::new(effect_of_old_samples(input), format!("was not scraped: {}", first.describe()));
 
         // A failed scrape ends the series of its target, so that only a lookup before it finds them.
-        for end_ms in [first.from_ms - 1, at] {
-            let range = TimeRange::new(first.from_ms - CATCH_UP_MS, end_ms);
-            for newest in self.store.newest(input.matchers.clone(), range).await? {
+        for end_ms in [first.from_ms - 1, self.at] {
+            for newest in self.newest(input, TimeRange::new(first.from_ms - CATCH_UP_MS, end_ms)).await? {
                 if targets.contains_key(&target_of(&newest.labels)) {
-                    doubts.add(input, newest.labels, doubt.clone());
+                    self.doubts.add(input, newest.labels, doubt.clone());
                 }
             }
         }
-        Ok(true)
+        Ok(())
     }
 }

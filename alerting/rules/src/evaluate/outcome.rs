@@ -95,11 +95,11 @@ impl EvaluationContext<'_> {
             }
             Rule::Alerting(rule) => {
                 let has_alerts = state.alerts.values().any(Alert::is_active) || !state.restored_alerts.is_empty();
-                if (has_alerts || !elements.is_empty()) && self.audit(now, rule, &mut doubts).await {
+                if (has_alerts || !elements.is_empty()) && self.audit(now, rule, state, &late, &mut doubts).await {
                     // The view of a batch would return the same samples again.
                     elements = self.store.query(&rule.source, now.samples()).await.map_err(RuleError::Store)?.elements;
                 }
-                let decision = decide(rule, state, elements, &doubts, &late, self.clock.now_ms());
+                let decision = decide(rule, state, elements, &doubts, &late);
                 self.next_alerts(now, rule, state, decision, &late, &mut next).await?;
 
                 let known = |labels: LabelSet| state.written.get(&labels).cloned().unwrap_or(labels);
@@ -118,7 +118,7 @@ impl EvaluationContext<'_> {
         EvaluationSlot { group, slot }: EvaluationSlot<'_>,
         rule: &AlertingRule,
         state: &RuleState,
-        Decision { trusted, withheld, withheld_for_ms, mut protected }: Decision,
+        Decision { trusted, withheld, mut protected }: Decision,
         late: &[LateSources],
         next: &mut RuleState,
     ) -> Result<(), RuleError> {
@@ -150,7 +150,6 @@ impl EvaluationContext<'_> {
         alerts.extend(held);
 
         next.alerts = Arc::new(alerts);
-        next.withheld_for_ms = withheld_for_ms;
         (next.template_error, next.limit_error) = (texts.template_error, admission.keep());
         next.input_warnings.extend(texts.input_warnings);
         if let Some(doubt) = withheld.as_ref().or(protected.values().next()) {

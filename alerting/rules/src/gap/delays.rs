@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     CATCH_UP_MS, CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, HOLD_MAX_MS, KEPT_MS, LASTING_MS, ONSET_MS, RESUMPTION_MS,
-    age_max_ms, effect_of_old_samples,
+    SAMPLE_DISTANCE_MS, age_max_ms, effect_of_old_samples,
 };
 use crate::doubt::Effect;
 use crate::inputs::Input;
@@ -26,9 +26,18 @@ pub struct Delay {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Delays(Vec<Delay>);
+pub(super) struct Delays(pub(super) Vec<Delay>);
 
 impl Delays {
+    /// Takes the delays that went on when this node stopped, which was after it had stored `newest_sample`.
+    pub(super) fn restored(saved: &[Gap], newest_sample: Option<TimestampMs>) -> Self {
+        let delay = |gap: &Gap| {
+            let Cause::DelayedPushes { tenant } = gap.cause.clone() else { return None };
+            Some(Delay { tenant, from_ms: gap.from_ms, to_ms: gap.from_ms.max(newest_sample?) })
+        };
+        Self(saved.iter().filter_map(delay).collect())
+    }
+
     pub(super) fn record(&mut self, mut delay: Delay, now: TimestampMs) {
         let is_continued = |delay: &Delay, known: &Delay| known.tenant == delay.tenant && known.is_near(delay);
         if !self.0.iter().any(|known| is_continued(&delay, known)) && !self.make_room(now) {
@@ -125,6 +134,12 @@ pub(super) fn effect_on_window(gap: &Gap, input: &Input, at: TimestampMs) -> Opt
         input.lag_ms > 0 && end_ms > onset_ms(gap) && end_ms.saturating_sub(input.lag_ms) < gap.to_ms + RESUMPTION_MS;
     let counts = !gap.is_open && (LASTING_MS..=HOLD_MAX_MS).contains(&(gap.to_ms - onset_ms(gap)));
     (is_recorded_early && counts && at <= gap.to_ms + HOLD_MAX_MS).then(|| effect_of_old_samples(input))
+}
+
+/// Returns whether senders have got so far beyond the newest sample of a series that a delay no longer explains its silence.
+pub(crate) fn is_overtaken(input: &Input, newest_ms: TimestampMs, progress_ms: TimestampMs) -> bool {
+    let lead_max_ms = if input.range_ms > 0 { input.range_ms.saturating_add(LASTING_MS) } else { SAMPLE_DISTANCE_MS };
+    progress_ms.saturating_sub(input.offset_ms).saturating_sub(newest_ms) > lead_max_ms
 }
 
 /// Returns when the first push was delayed.

@@ -122,7 +122,7 @@ pub(crate) fn failed_targets<'a>(
     at: TimestampMs,
 ) -> BTreeMap<(&'a str, &'a str), &'a Gap> {
     let mut targets = BTreeMap::new();
-    if gaps.iter().any(|gap| gap.has_used_up_hold(input, at)) {
+    if gaps.iter().any(|gap| matches!(gap.cause, Cause::FailedScrapes { .. }) && gap.has_used_up_hold(input, at)) {
         return targets;
     }
 

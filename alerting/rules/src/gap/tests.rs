@@ -101,6 +101,13 @@ fn writes_that_keep_failing_hold_new_alerts_for_a_bounded_time() {
 }
 
 #[test]
+fn only_an_earlier_outage_uses_up_the_hold_of_a_thin_range() {
+    let is_used_up = |gap: Gap, at: i64| gap.has_used_up_hold(&input("rate(x[2m]) < 7"), at * 1000);
+    assert!(!is_used_up(outage(0, 1000), 1010));
+    assert_eq!([390, 410, 600].map(|at| is_used_up(outage(0, 100), at)), [false, true, false]);
+}
+
+#[test]
 fn targets_that_fail_in_turn_share_one_bound() {
     let failure = |number: i64| {
         let cause = Cause::FailedScrapes { tenant: String::new(), job: "a".to_owned(), instance: number.to_string() };

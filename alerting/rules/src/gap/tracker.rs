@@ -58,11 +58,12 @@ impl GapTracker {
     /// `saved` is what [`Self::to_save`] returned in an earlier process, and `newest_sample` the newest on the disk.
     pub fn restored(saved: Vec<Gap>, newest_sample: Option<TimestampMs>) -> Self {
         let starvations = Starvations::restored(&saved, newest_sample);
+        let delays = Delays::restored(&saved, newest_sample);
         let lasting = saved.into_iter().filter(Gap::is_lasting);
         let (outages, failures): (Vec<_>, Vec<_>) = lasting.partition(|gap| gap.cause == Cause::Outage);
         let (open, saved_outages): (Vec<_>, Vec<_>) = outages.into_iter().partition(|gap| gap.is_open);
         let stored_until = open.iter().map(|gap| gap.from_ms).chain(newest_sample).min();
-        Self { failures, starvations, saved_outages, stored_until, ..Self::default() }
+        Self { failures, starvations, delays, saved_outages, stored_until, ..Self::default() }
     }
 
     /// Records whether every partition has a quorum and a leader, as far as this node sees.
@@ -110,8 +111,7 @@ impl GapTracker {
         let failed_writes = failed_writes.map(|gap| Period { from_ms: gap.from_ms, to_ms: gap.to_ms }).collect();
         let working =
             self.working.iter().map(|range| Period { from_ms: range.start_ms, to_ms: range.end_ms }).collect();
-        let delayed_pushes = self.delays.recent(now).cloned().collect();
-        SharedPeriods { now_ms: now, working, failed_writes, delayed_pushes }
+        SharedPeriods { now_ms: now, working, failed_writes, delayed_pushes: self.delays.0.clone() }
     }
 
     pub fn merge(&mut self, peer: &SharedPeriods, now: TimestampMs) {
@@ -149,7 +149,9 @@ impl GapTracker {
             _ => gap,
         };
         let starving = self.starvations.gaps(now).filter(|gap| gap.is_open);
-        lasting.map(stable).chain(starving.map(|gap| Gap { to_ms: gap.from_ms, ..gap })).collect()
+        let delay = |it: &Delay| Gap::closed(Cause::DelayedPushes { tenant: it.tenant.clone() }, it.from_ms, it.to_ms);
+        let going_on = starving.chain(self.delays.recent(now).map(delay));
+        lasting.map(stable).chain(going_on.map(|gap| Gap { to_ms: gap.from_ms, is_open: true, ..gap })).collect()
     }
 
     fn is_working(&self, now: TimestampMs) -> bool {

@@ -23,6 +23,7 @@ impl Node {
             label: settings.label,
             missing_from: sources.as_deref().map(missing_from),
             holds_from_ms: now_ms.saturating_sub(self.router().window_ms_of(tenant).min(HOLD_MAX_MS)),
+            progress_ms: sources.and_then(|sources| sources.by_name.values().map(|source| source.progress_ms).max()),
         })
     }
 }

@@ -165,7 +165,7 @@ fn a_failure_is_open_while_it_is_reported() {
 }
 
 #[test]
-fn a_peer_learns_of_delayed_pushes_for_their_tenant_and_saves_none() {
+fn a_peer_learns_of_delayed_pushes_for_their_tenant_and_a_restart_keeps_their_start() {
     let mut tracker = GapTracker::default();
     tracker.record_delays([Delay { tenant: Some("a".to_owned()), from_ms: 10_000, to_ms: 40_000 }], 41_000);
     let mut peer = observed(GapTracker::default(), 0..43, |_| true);
@@ -174,5 +174,6 @@ fn a_peer_learns_of_delayed_pushes_for_their_tenant_and_saves_none() {
     let [gap] = &peer.gaps(42_000, false)[..] else { panic!("there must be one gap") };
     assert_eq!((gap.from_ms, gap.to_ms, gap.is_open), (10_000, 40_000, true));
     assert_eq!(["a", "b"].map(|tenant| gap.cause.concerns(tenant)), [true, false]);
-    assert_eq!(peer.to_save(42_000), []);
+    let restarted = GapTracker::restored(peer.to_save(42_000), Some(40_000));
+    assert_eq!(restarted.gaps(42_000, false), peer.gaps(42_000, false));
 }

@@ -6,6 +6,7 @@ use super::*;
 use crate::alert::AlertState::{self, Firing, Pending};
 use crate::gap::{Cause, Gap};
 use crate::late_sources::LateSources;
+use crate::testing::RATIO;
 
 impl Bench {
     /// Lets `seconds` pass as a gap, in which no rule can be evaluated.
@@ -103,6 +104,67 @@ async fn delayed_pushes_hold_only_a_series_that_lags_and_for_a_bounded_time() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_change_of_the_leader_prolongs_a_hold() {
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
+    let from_ms = bench.clock.now_ms();
+    bench.set_gap(Gap {
+        is_open: true,
+        ..Gap::closed(Cause::DelayedPushes { tenant: None }, from_ms, from_ms + 3_600_000)
+    });
+    bench.pass(20).await;
+    bench.apply("{alert: A, expr: late}").await;
+
+    let mut alerts = Vec::new();
+    for _ in 0..8 {
+        bench.store.put("late", "1", bench.clock.now_ms() - 90_000, 1.0);
+        bench.set_leader(false);
+        bench.pass(5).await;
+        bench.set_leader(true);
+        bench.pass(35).await;
+        alerts.push(bench.last_rule().0.len());
+    }
+    assert_eq!(alerts, [0, 0, 0, 0, 0, 0, 0, 1], "every 40 s");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delay_excuses_no_series_that_other_senders_have_left_behind() {
+    for (lead_ms, expected) in [(60_000, Vec::new()), (70_000, vec![Firing])] {
+        let bench = Bench::new();
+        let now = bench.clock.now_ms();
+        bench.set_gap(Gap {
+            is_open: true,
+            ..Gap::closed(Cause::DelayedPushes { tenant: None }, now - 80_000, now + 60_000)
+        });
+        bench.store.put("late", "1", now - 90_000, 1.0);
+        let progress_ms = Some(now - 90_000 + lead_ms);
+        let sources =
+            LateSources { label: "site".into(), missing_from: Some([].into()), holds_from_ms: 0, progress_ms };
+        *bench.store.late_sources.lock().unwrap() = vec![sources];
+
+        bench.apply("{alert: A, expr: late}").await;
+        bench.pass(30).await;
+        assert_eq!(bench.last_rule().0, expected, "{lead_ms}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ratio_waits_after_an_outage_only_if_one_side_alone_has_a_hole() {
+    for (is_filled, expected) in [(true, Vec::new()), (false, vec![Firing])] {
+        let bench = Bench::new();
+        let now = bench.clock.now_ms();
+        bench.set_gap(Gap::closed(Cause::Outage, now - 200_000, now - 1));
+        ["scraped", "pushed"].into_iter().for_each(|name| bench.store.put(name, "1", now, 1.0));
+        if is_filled {
+            bench.store.put("pushed", "1", now - 30_000, 1.0);
+        }
+
+        bench.apply(&format!("{{alert: A, expr: '{RATIO}'}}")).await;
+        bench.pass(30).await;
+        assert_eq!(bench.last_rule().0, expected, "{is_filled}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_series_that_ends_during_a_chronic_delay_holds_no_aggregate_with_current_series() {
     for (delayed_for_ms, expected) in [(200_000, Vec::new()), (400_000, vec![Firing])] {
         let bench = Bench::new();
@@ -123,9 +185,10 @@ async fn short_delays_in_a_row_hold_an_alert_on_a_recorded_series_for_a_bounded_
     let bench = Bench::new();
     let mut alerts = Vec::new();
     for round in 0..3 {
-        for step in 0..14 {
+        for step in 0..12 {
             let now = bench.clock.now_ms();
-            bench.set_gap(Gap::closed(Cause::DelayedPushes { tenant: None }, now - 46_000, now - 16_000));
+            let delay = Gap::closed(Cause::DelayedPushes { tenant: None }, now - 46_000, now - 16_000);
+            bench.store.gaps.lock().unwrap().push(delay);
             bench.put_now("1", 1.0);
             if (round, step) == (0, 0) {
                 bench.apply("{record: r, expr: up}, {alert: A, expr: r}").await;
@@ -134,7 +197,7 @@ async fn short_delays_in_a_row_hold_an_alert_on_a_recorded_series_for_a_bounded_
         }
         alerts.push(bench.last_rule().0.len());
     }
-    assert_eq!(alerts, [0, 0, 1], "every 140 s");
+    assert_eq!(alerts, [0, 0, 1], "every 120 s");
 }
 
 #[tokio::test(start_paused = true)]
@@ -259,7 +322,8 @@ async fn a_late_source_holds_only_its_own_alerts_and_is_named_in_new_ones() {
     bench.pass(20).await;
 
     let missing_from = Some([("us".to_owned(), bench.clock.now_ms())].into());
-    *bench.store.late_sources.lock().unwrap() = vec![LateSources { label: "a".into(), missing_from, holds_from_ms: 0 }];
+    *bench.store.late_sources.lock().unwrap() =
+        vec![LateSources { label: "a".into(), missing_from, holds_from_ms: 0, progress_ms: None }];
     ["eu", "us"].into_iter().for_each(|label| bench.put_now(label, stale_nan()));
     bench.put_now("ap", 1.0);
     bench.pass(20).await;

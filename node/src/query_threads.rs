@@ -2,7 +2,7 @@
 //!
 //! A query does not yield while its operators compute. On the threads that serve HTTP it would block all other
 //! requests, and a disconnect of its client would go unnoticed. For the same reason, rules do not share their
-//! threads with requests.
+//! threads with requests, and have enough of them that the kernel shares the CPU between a slow rule and the others.
 
 use std::io;
 use std::sync::Once;
@@ -15,7 +15,10 @@ use tracing::warn;
 
 use crate::owned_runtime::OwnedRuntime;
 
-/// Owns the [`QueryRuntimes`] and the runtime of rule groups, each of which has one thread per core.
+/// The threads of rules beyond one per core. They exceed the rules that may run at once by default.
+const SPARE_RULE_THREADS: usize = 32;
+
+/// Owns the [`QueryRuntimes`] and the runtime of rule groups.
 #[derive(Debug)]
 pub(crate) struct QueryThreads {
     requests: OwnedRuntime,
@@ -26,17 +29,15 @@ pub(crate) struct QueryThreads {
 
 impl QueryThreads {
     pub(crate) fn start(host: &dyn Host, cores: usize) -> io::Result<Self> {
-        let start = |name: &str, on_start: fn()| {
-            OwnedRuntime::start_on(
-                host,
-                Builder::new_multi_thread().worker_threads(cores).thread_name(name).on_thread_start(on_start),
-            )
+        let start = |name: &str, threads: usize, on_start: fn()| {
+            let mut builder = Builder::new_multi_thread();
+            OwnedRuntime::start_on(host, builder.worker_threads(threads).thread_name(name).on_thread_start(on_start))
         };
         Ok(Self {
-            requests: start("query", || ())?,
-            rules: start("query-rules", || ())?,
-            background: start("query-background", lower_priority)?,
-            rule_groups: start("rule-groups", || ())?,
+            requests: start("query", cores, || ())?,
+            rules: start("query-rules", cores + SPARE_RULE_THREADS, || ())?,
+            background: start("query-background", cores, lower_priority)?,
+            rule_groups: start("rule-groups", cores, || ())?,
         })
     }
 

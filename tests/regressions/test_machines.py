@@ -16,7 +16,7 @@ def threads_named(node, name):
 def test_threads_follow_the_flag_and_a_statement_fits_its_memory_on_many_cores(group, pharos):
     node = group.pharos(pharos, "--cpu.cores=64", "--query.max-memory=48MB").ready()
     assert node.data("/api/v1/status/runtimeinfo")["GOMAXPROCS"] == 64
-    assert threads_named(node, "query-rules") == 64
+    assert threads_named(node, "rule-groups") == 64
 
     write(node, *(series("m", range(now() - 100_000, now(), 1_000)[:100], pod=str(pod)) for pod in range(2_000)))
     join = "SELECT count(*) FROM m JOIN (SELECT pod, max(value) AS top FROM m GROUP BY pod) t ON m.pod = t.pod"

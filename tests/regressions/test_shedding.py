@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 
 import pytest
 from nodes import cluster, status
-from samples import LIFECYCLE, ONE_PARTITION, compressed, metric, now, series
+from samples import LIFECYCLE, ONE_PARTITION, compressed, metric, now, series, total
 from servers import WRITE_HEADERS, Server, eventually
 
 # It sorts a day of seconds for each second of a day.
@@ -77,3 +77,23 @@ def test_rules_that_use_all_cpu_cost_another_tenant_no_request(group, pharos):
         assert node.ask("GET", "/api/v1/query?query=sum(orders)", b"", shop)[0] == 200
         assert metric(node, "pharos_overload_level") == 0
         time.sleep(1)
+
+
+def test_rule_groups_that_never_end_do_not_stop_another(group, pharos):
+    """As many of them as the node had cores took all threads of rules."""
+    endless = [{"name": f"endless{at}", "interval": "1s", "rules": [{"record": "slow", "expr": ENDLESS}]} for at in range(3)]
+    # A subquery runs on the threads of rules, however small it is.
+    light = {"name": "light", "interval": "1s", "rules": [{"record": "light", "expr": "max_over_time(vector(1)[2s:1s])"}]}
+    rules = group.folder / "rules.yml"
+    rules.write_text(json.dumps({"groups": [*endless, light]}))
+
+    # The node inherits one core, so that the test does not depend on the machine.
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {max(cores)})
+    try:
+        node = group.pharos(pharos, ONE_PARTITION, "--query.timeout=10m", config=json.dumps({"rule_files": [str(rules)]}))
+    finally:
+        os.sched_setaffinity(0, cores)
+
+    node.ready()
+    eventually("the light group goes on", lambda: total(node, "count_over_time(light[1h])") >= 5, 60)

@@ -518,7 +518,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "query.max-concurrency",
         "N",
         "20",
-        "Maximum number of queries executed concurrently. Up to three quarters more may run, so that rules, external alert rules, busy tenants and other tenants do not block each other.",
+        "Maximum number of queries executed concurrently. Up to as many more may run, so that rules, external alert rules, busy tenants and other tenants do not block each other.",
     ),
     Flag {
         default: "true",

@@ -2,14 +2,15 @@
 //!
 //! Each [`Class`] waits in its own queue, and a free permit goes to the first class that has a waiter. Each class may
 //! always run a quarter of the limit, even while the others hold all permits. No permit therefore stands idle, and no
-//! class can lock out another.
+//! class can lock out another. A further quarter is kept for the rules of tenants that run none, because the rules of one tenant
+//! can hold all permits until they time out.
 //!
 //! The gate is overloaded while its [`Throttle`] holds requests back, and for a while after it has shed one. A request
 //! then waits for at most [`WAIT_MAX`]. If not all can be served in time, the newest goes first, because its client is
 //! the most likely to be still there. None of this applies to rules. Alerts have a throttle of their own, so that they
 //! never wait for a dashboard or for the rest that follows it.
 //!
-//! Invariant: at most the limit plus three such quarters run at once.
+//! Invariant: at most the limit plus four such quarters run at once.
 
 mod queue;
 mod requests;
@@ -167,7 +168,11 @@ impl Gate {
                 return Err(self.refuse(&mut state, error));
             }
 
-            state.queue(class).push(tenant)
+            let place = state.queue(class).push(tenant);
+            if class == Class::Rule {
+                state.start_waiting(now);
+            }
+            place
         };
 
         let permit = permit(Some(ticket));
@@ -233,9 +238,12 @@ impl State {
         }
     }
 
-    fn is_below_limit(&self) -> bool {
+    fn running(&self) -> usize {
         self.rules.running() + self.alerts.running() + self.requests.running() + self.background.running()
-            < self.permits
+    }
+
+    fn is_below_limit(&self) -> bool {
+        self.running() < self.permits
     }
 
     fn is_below_guarantee(&mut self, class: Class) -> bool {
@@ -262,6 +270,10 @@ impl State {
     }
 
     fn next_class(&mut self, now: Instant) -> Option<Class> {
+        if self.rules.has_idle_tenant() && self.running() < self.permits + self.permits.div_ceil(GUARANTEE_DIVISOR) {
+            return Some(Class::Rule);
+        }
+
         let mut first = None;
         for class in [Class::Rule, Class::Alert, Class::Request, Class::Background] {
             if self.queue(class).all_waiting() > 0 && self.may_start(class, now) {

@@ -75,6 +75,11 @@ impl FairQueue {
         self.tenants.get(tenant).map_or(0, |queries| queries.waiting.len())
     }
 
+    /// Returns whether a tenant waits although none of its queries runs.
+    pub(super) fn has_idle_tenant(&self) -> bool {
+        self.by_rank.keys().next().is_some_and(|(running, _)| *running == 0)
+    }
+
     /// Counts a query that starts without waiting.
     pub(super) fn start(&mut self, tenant: &TenantId) {
         self.running += 1;

@@ -59,6 +59,11 @@ async fn rules_do_not_lock_out_requests() {
 }
 
 #[tokio::test]
+async fn the_rules_of_one_tenant_do_not_lock_out_those_of_another() {
+    assert_eq!(steps(4, "RRRRRST"), "RRRRS RRRST RRST RSTR");
+}
+
+#[tokio::test]
 async fn a_canceled_query_keeps_no_permit_even_if_it_has_just_got_one() {
     let metrics = Metrics::new(1);
     let tenant = TenantId::anonymous();

@@ -4,22 +4,21 @@
 use std::time::Duration;
 
 use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::gap::times::{LASTING_MS, duration};
 use pharos_rules::group::Rule;
 use pharos_rules::inputs::Input;
 use pharos_rules::manager::EXTRA_EVALUATION_PAUSE_MS;
 
 use crate::coverage::Gap;
 
-/// A session starts within this time after the loss of a quorum.
-const MISSED_MAX: Duration = Duration::from_secs(20);
 /// The missed scrapes are made this many times as fast as they were due. A burst could make them time out.
 const SPEED: u32 = 3;
 /// For this long, rules are evaluated between their slots. It covers those scrapes, and a chain of recording rules.
 pub(crate) const DURATION_MS: i64 = 23_000;
 
-/// Returns how soon to make the scrape that was due `overdue` ago, unless a leader has made it.
+/// Returns how soon to make the scrape that was due `overdue` ago, unless a leader has made it before the outage.
 pub(crate) fn scrape_delay(overdue: Duration) -> Option<Duration> {
-    Some(MISSED_MAX.checked_sub(overdue)? / SPEED)
+    Some(duration(LASTING_MS).checked_sub(overdue)? / SPEED)
 }
 
 /// Rounds each `for` up to whole intervals, as the slots do. An alert could otherwise fire on a single sample.

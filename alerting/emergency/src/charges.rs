@@ -4,14 +4,12 @@
 //! so each alert counts once on all nodes, and rules admit only what fits beside the ledger.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
 use pharos_alerting::budget::Use;
+use pharos_rules::gap::times::{TICK_MS, duration};
 use tokio::time::sleep;
 
 use crate::context::Context;
-
-const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(context: &Context) {
     let mut accounts = HashMap::new();
@@ -22,7 +20,7 @@ pub(crate) async fn run(context: &Context) {
             let open = |tenant: &String| context.alert_budget.account(tenant, Use::Rules);
             accounts.entry(tenant).or_insert_with_key(open).set(bytes);
         }
-        sleep(INTERVAL).await;
+        sleep(duration(TICK_MS)).await;
     }
 }
 

@@ -9,7 +9,7 @@ use pharos_alerting::budget::AlertBudget;
 use pharos_discovery::TargetSets;
 use pharos_ingest::scrape::{ScrapeOptions, ScrapeStatus};
 use pharos_memory::MemoryBudget;
-use pharos_model::{Clock, Layout, NodeId, PartitionId, TenantId};
+use pharos_model::{Clock, Layout, NodeId, TenantId};
 use pharos_query::source::SeriesOverlay;
 use pharos_rules::manager::RuleManager;
 use pharos_rules::store::Store;
@@ -54,9 +54,6 @@ pub trait Host: fmt::Debug + Send + Sync {
 
     /// Returns the layout of a tenant in the current era.
     fn layout(&self, tenant: &TenantId) -> Layout;
-
-    /// Asks the leaders of all partitions, and returns the partitions for which none responds.
-    fn partitions_without_leader(&self) -> BoxFuture<'_, BTreeSet<PartitionId>>;
 
     /// Asks nodes through the bucket, and returns their last responses, except where the bucket witnesses nothing.
     fn knock(&self, nodes: BTreeSet<NodeId>) -> BoxFuture<'_, BTreeMap<NodeId, KnockResponse>>;

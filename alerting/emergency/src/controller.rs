@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join5};
+use futures::future::{BoxFuture, join4};
 use parking_lot::Mutex;
+use pharos_rules::gap::times::{ELECTION_MS, LASTING_MS, TICK_MS, duration};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, info, warn};
@@ -12,57 +13,24 @@ use tracing::{error, info, warn};
 use crate::context::Context;
 use crate::exchange::Role;
 use crate::targets::OutageStart;
-use crate::witness::{ASK_INTERVAL, ClusterView, RELEASE_AFTER, Witness};
+use crate::witness::{ClusterView, Witness};
 use crate::{charges, session};
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// For how long an outage must be confirmed before scraping starts. A live node holds an election and responds in it.
-const START_AFTER: Duration = Duration::from_secs(8);
 const RESEND_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Runs for as long as the node does.
 pub fn run(context: Arc<Context>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let witness = Arc::<Mutex<Witness>>::default();
-        let controller = Controller {
-            context: context.clone(),
-            witness: witness.clone(),
-            outage: None,
-            has_seen_quorum: false,
-            session: None,
-            sent: None,
-        };
-
-        join5(
-            charges::run(&context),
-            watch_leaders(&context),
-            ask(&context, &witness),
-            context.exchange.run(),
-            controller.run(),
-        )
-        .await;
+        let controller = Controller { context: context.clone(), witness: witness.clone(), session: None, sent: None };
+        join4(charges::run(&context), ask(&context, &witness), context.exchange.run(), controller.run()).await;
     })
-}
-
-/// Asks for the leaders from a start or an outage until all of them have responded. A healthy cluster is not asked.
-async fn watch_leaders(context: &Context) {
-    let exchange = &context.exchange;
-    loop {
-        let view = exchange.view();
-        let lacking = match exchange.led_for_ms() {
-            // An outage is recorded at once, without waiting for requests to fail.
-            Some(_) => view.affected.clone(),
-            None => context.host.partitions_without_leader().await,
-        };
-        exchange.observe_leaders(lacking, view);
-        pharos_tick::tick(CHECK_INTERVAL).await;
-    }
 }
 
 /// Collects the evidence about an outage.
 async fn ask(context: &Context, witness: &Mutex<Witness>) {
     loop {
-        sleep(ASK_INTERVAL).await;
+        sleep(duration(TICK_MS)).await;
         let view = context.exchange.view();
         let has_rules = || context.host.rule_managers().iter().any(|(_, manager)| manager.settings().is_some());
         if view.affected.is_empty() {
@@ -88,8 +56,6 @@ async fn ask(context: &Context, witness: &Mutex<Witness>) {
 struct Controller {
     context: Arc<Context>,
     witness: Arc<Mutex<Witness>>,
-    outage: Option<OutageStart>,
-    has_seen_quorum: bool,
     session: Option<AbortOnDropHandle<()>>,
     /// The version of the ledger that was last sent, and when.
     sent: Option<(u64, Duration)>,
@@ -99,23 +65,19 @@ impl Controller {
     async fn run(mut self) {
         loop {
             let view = self.context.exchange.view();
-            let noticed = OutageStart { noticed_at: self.context.clock.now_ms(), is_exact: self.has_seen_quorum };
             let now = self.context.clock.monotonic();
             if view.affected.is_empty() {
                 let led_since = self.context.exchange.peers_led_since();
                 self.witness.lock().observe_contact(&view, led_since, now);
             }
             let confirmed_for = self.witness.lock().confirmed_for(now);
-            let goes_on = !view.affected.is_empty() || confirmed_for.is_some();
-            self.outage = goes_on.then(|| self.outage.unwrap_or(noticed));
-            self.has_seen_quorum |= view.members > 0 && !goes_on;
 
             let role = self.role(&view, confirmed_for);
             self.context.exchange.set_role(role);
-            self.start_or_stop(role);
+            self.start_or_stop(role, confirmed_for);
             self.age_ledger(role);
             self.send_alerts(role);
-            pharos_tick::tick(CHECK_INTERVAL).await;
+            pharos_tick::tick(session::INTERVAL).await;
         }
     }
 
@@ -129,27 +91,27 @@ impl Controller {
         match confirmed_for {
             _ if view.affected.is_empty() => Role::Normal,
             None => Role::Unconfirmed,
-            Some(time) if is_left_to_peer || time < START_AFTER => Role::Candidate,
-            Some(time) if time < RELEASE_AFTER => Role::Preparing,
+            Some(time) if is_left_to_peer || time < duration(ELECTION_MS) => Role::Candidate,
+            Some(time) if time < duration(LASTING_MS) => Role::Preparing,
             Some(_) => Role::Evaluating,
         }
     }
 
-    fn start_or_stop(&mut self, role: Role) {
-        let Context { exchange, host, metrics, .. } = &*self.context;
+    fn start_or_stop(&mut self, role: Role, confirmed_for: Option<Duration>) {
+        let Context { exchange, clock, host, metrics, .. } = &*self.context;
         metrics.active.set(i64::from(role == Role::Evaluating));
         // The quorum may be lost again at once, so the evaluation keeps its samples and timers, but releases nothing.
-        if role == Role::Normal && self.outage.is_some() {
+        if role == Role::Normal && confirmed_for.is_some() {
             return metrics.unevaluated_rules.set(0);
         }
 
-        let Some(outage) = self.outage.filter(|_| matches!(role, Role::Preparing | Role::Evaluating)) else {
+        if !matches!(role, Role::Preparing | Role::Evaluating) {
             if self.session.take().is_some() {
                 info!("stopped the emergency evaluation");
             }
             exchange.scrapes.lock().take();
             return metrics.unevaluated_rules.set(0);
-        };
+        }
 
         if self.session.as_ref().is_some_and(|session| !session.is_finished()) {
             return;
@@ -160,6 +122,7 @@ impl Controller {
                 warn!(
                     "starting an emergency evaluation: partitions have no leader, so this node scrapes their targets"
                 );
+                let outage = OutageStart::from_timeline(exchange.gaps.lock().timeline(), clock.now_ms());
                 let session = session::run(self.context.clone(), outage, self.witness.clone());
                 self.session = Some(AbortOnDropHandle::new(runtime.spawn(session)));
             }

@@ -8,23 +8,17 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use pharos_ingest::scrape::ScrapeStatus;
-use pharos_model::{Clock, NodeId, PartitionId, TenantId};
+use pharos_model::{Clock, NodeId, PartitionId, TenantId, TimestampMs};
 use pharos_rules::emergency_alerts::EmergencyAlerts;
+use pharos_rules::gap::GapTracker;
+use pharos_rules::gap::times::{REPORT_MS, RESPONSE_MS, TICK_MS, duration};
 use pharos_rules::manager::{EvaluatedGroup, RuleManager};
 use pharos_rules::status::Selection;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use crate::leaders::Leaders;
 use crate::ledger::Ledger;
 use crate::witness::ClusterView;
-
-const INTERVAL: Duration = Duration::from_secs(1);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time for which an evaluation waits for the ledgers of returning nodes.
-const ADOPTION_WAIT_MAX: Duration = Duration::from_secs(2);
-/// A longer pause between rounds means that the process was suspended, and may have missed an outage.
-const PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// The other storage nodes.
 pub trait Peers: fmt::Debug + Send + Sync {
@@ -62,6 +56,8 @@ pub(crate) enum Role {
 pub struct Exchange {
     peers: Box<dyn Peers>,
     clock: Arc<dyn Clock>,
+    /// Has the timeline of this node.
+    pub(crate) gaps: Arc<Mutex<GapTracker>>,
     pub(crate) ledger: Mutex<Ledger>,
     /// The rule managers of the evaluation on this node.
     pub(crate) managers: Mutex<BTreeMap<String, Weak<RuleManager>>>,
@@ -75,10 +71,11 @@ pub struct Exchange {
 #[derive(Debug, Default)]
 struct State {
     role: Role,
-    leaders: Leaders,
+    /// The partitions that lost their quorum in the outage that is being evaluated, and have no leader yet.
+    awaited: BTreeSet<PartitionId>,
     /// The peers that have been asked since they became reachable.
     asked: BTreeMap<NodeId, KnownPeer>,
-    last_round: Duration,
+    last_round: TimestampMs,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -91,11 +88,12 @@ struct KnownPeer {
 }
 
 impl Exchange {
-    pub fn new(peers: Box<dyn Peers>, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(peers: Box<dyn Peers>, clock: Arc<dyn Clock>, gaps: Arc<Mutex<GapTracker>>) -> Self {
         let ledger = Mutex::new(Ledger::new(clock.now_ms()));
         Self {
             peers,
             clock,
+            gaps,
             ledger,
             managers: Mutex::default(),
             scrapes: Mutex::default(),
@@ -115,7 +113,7 @@ impl Exchange {
     pub async fn alerts_to_adopt(&self, tenant: &TenantId, group: &str) -> Option<Arc<EmergencyAlerts>> {
         if self.has_unasked_peers() {
             // After a timeout, a later evaluation adopts the alerts.
-            let _ = timeout(ADOPTION_WAIT_MAX, self.ask(|peer| peer.is_none())).await;
+            let _ = timeout(duration(REPORT_MS), self.ask(|peer| peer.is_none())).await;
         }
         let alerts = self.ledger.lock().get(tenant, group)?;
         if self.view().affected.is_empty() {
@@ -129,15 +127,6 @@ impl Exchange {
     pub fn warning(&self) -> Option<String> {
         let warning = "partitions have no quorum: rules are evaluated in an emergency, and alerts may be missing";
         self.roles().into_values().chain([self.role()]).any(|role| role == Role::Evaluating).then(|| warning.to_owned())
-    }
-
-    /// Returns whether all partitions have shown a leader since the last outage, and since this node started.
-    pub fn has_leaders(&self) -> bool {
-        self.led_for_ms().is_some()
-    }
-
-    pub fn partitions_without_leader(&self) -> BTreeSet<PartitionId> {
-        self.state.lock().leaders.lacking.clone()
     }
 
     /// Returns the status of the targets that this node scrapes in an emergency.
@@ -157,28 +146,21 @@ impl Exchange {
     pub(crate) fn view(&self) -> ClusterView {
         let mut view = self.peers.view();
         let state = self.state.lock();
-        if view.affected.is_empty() && !state.leaders.awaited.is_empty() {
+        if view.affected.is_empty() && !state.awaited.is_empty() {
             // A peer that is heard but cannot be called may have leaders, so the witness has to ask it.
             let is_silent = |node: &NodeId| state.asked.get(node).is_none_or(|peer| peer.version.is_none());
             view.missing.extend(view.reachable_peers.iter().copied().filter(is_silent));
         }
-        view.affected.extend(&state.leaders.awaited);
+        view.affected.extend(&state.awaited);
         view
     }
 
-    /// Records the partitions that have no leader, of which those that `view` has as affected belong to the current outage.
-    pub(crate) fn observe_leaders(&self, lacking: BTreeSet<PartitionId>, view: ClusterView) {
-        let is_node_missing = view.reachable_peers.len() + 1 < view.members;
-        let mut affected = view.affected;
-        if !self.has_evaluation() || self.has_peer_with_leaders() {
-            affected.clear();
-        }
-        self.state.lock().leaders.observe(lacking, &affected, is_node_missing, self.clock.now_ms());
-    }
-
-    /// Returns whether a peer reaches all leaders. An outage is then a fault in the links of this node.
-    fn has_peer_with_leaders(&self) -> bool {
-        self.state.lock().asked.values().any(|peer| peer.led_since.is_some())
+    /// Takes the partitions that have no leader, and keeps those affected that an evaluation covers. If a peer reaches all
+    /// leaders, the outage is a fault in the links of this node instead.
+    pub fn await_leaders(&self, leaderless: &BTreeSet<PartitionId>) {
+        let is_evaluated = self.has_evaluation() && self.peers_led_since().is_none();
+        let awaited = if is_evaluated { leaderless & &self.view().affected } else { BTreeSet::new() };
+        self.state.lock().awaited = awaited;
     }
 
     /// Returns the earliest monotonic time since which a peer has reached all leaders.
@@ -188,7 +170,7 @@ impl Exchange {
 
     /// Returns for how long all partitions have had leaders, if they have.
     pub(crate) fn led_for_ms(&self) -> Option<i64> {
-        self.state.lock().leaders.led_for_ms(self.clock.now_ms())
+        self.gaps.lock().timeline().led_for_ms(self.clock.now_ms())
     }
 
     /// Returns whether this node or a reachable one runs an evaluation.
@@ -213,15 +195,21 @@ impl Exchange {
         loop {
             let sees_outage = self.role() != Role::Normal;
             self.ask(|peer| sees_outage || peer.is_none_or(|it| it.version.is_none() || it.role != Role::Normal)).await;
-            sleep(INTERVAL).await;
+            sleep(duration(TICK_MS)).await;
         }
     }
 
     pub(crate) fn has_unasked_peers(&self) -> bool {
         let reachable = self.view().reachable_peers;
+        let has_paused = self.has_paused();
         let state = self.state.lock();
-        let has_paused = self.clock.monotonic() > state.last_round + PAUSE_MAX;
         reachable.iter().any(|node| has_paused || !state.asked.contains_key(node))
+    }
+
+    /// Returns whether the process may have missed an outage since the last round of requests.
+    fn has_paused(&self) -> bool {
+        let last_round = self.state.lock().last_round;
+        self.gaps.lock().timeline().has_woken_since(last_round, self.clock.now_ms())
     }
 
     /// Fetches the reports of the reachable peers that `is_due` selects.
@@ -229,9 +217,9 @@ impl Exchange {
         let _round = self.round.lock().await;
         let reachable = self.view().reachable_peers;
         let requests: Vec<_> = {
+            let has_paused = self.has_paused();
             let mut state = self.state.lock();
-            let now = self.clock.monotonic();
-            let has_paused = now > std::mem::replace(&mut state.last_round, now) + PAUSE_MAX;
+            state.last_round = self.clock.now_ms();
             state.asked.retain(|node, _| !has_paused && reachable.contains(node));
             let known = reachable.iter().map(|node| (*node, state.asked.get(node).copied()));
             let due = known.filter(|(_, peer)| is_due(*peer));
@@ -241,9 +229,9 @@ impl Exchange {
     }
 
     async fn ask_peer(&self, node: NodeId, mut peer: KnownPeer) {
-        if let Ok(Some(report)) = timeout(REQUEST_TIMEOUT, self.peers.request(node, peer.version)).await {
+        if let Ok(Some(report)) = timeout(duration(RESPONSE_MS), self.peers.request(node, peer.version)).await {
             peer.role = report.role;
-            let led_for = report.led_for_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
+            let led_for = report.led_for_ms.map(duration);
             peer.led_since = led_for.map(|time| self.clock.monotonic().saturating_sub(time));
             // The witness of a running evaluation is newer than a node's last check of the leaders.
             let is_evaluated = report.role == Role::Evaluating || self.has_evaluation();

@@ -7,16 +7,12 @@ use std::sync::Arc;
 use pharos_alerting::notifier::{Alert, AlertBatch, EMERGENCY_GROUPS, SUPERSEDED_GROUPS};
 use pharos_model::{TenantId, TimestampMs};
 use pharos_rules::emergency_alerts::{EmergencyAlert, EmergencyAlerts};
+use pharos_rules::gap::times::{ONGOING_MS, USUAL_INTERVAL_MS};
 use pharos_template::table_link;
 use serde::{Deserialize, Serialize};
 
-/// After an outage, a group's alerts are kept for two of its intervals plus this time. Its leader adopts them in that
-/// time, and the targets are scraped again.
-const HANDOVER_MS: i64 = 60_000;
 /// An Alertmanager resolves an alert that nobody has sent for this long. It is the default of Prometheus.
 const ALERT_VALIDITY_MS: i64 = 240_000;
-/// An outage that was seen within this time is still going on.
-const ONGOING_MS: i64 = 5_000;
 /// The slot of unchanged alerts advances only this often, because each change is copied to all nodes.
 const SLOT_PRECISION_MS: i64 = 60_000;
 
@@ -116,8 +112,9 @@ impl Ledger {
 }
 
 impl Entry {
+    /// Returns for how long the alerts are kept after an outage. Their leader adopts them, and the targets are scraped again.
     fn handover_ms(&self) -> i64 {
-        2 * self.interval_ms + HANDOVER_MS
+        2 * self.interval_ms + USUAL_INTERVAL_MS
     }
 
     fn is_valid(&self, now: TimestampMs) -> bool {
@@ -209,10 +206,10 @@ mod tests {
         let sizes = |ledger: &Ledger| Vec::from_iter(ledger.batches(&tenant, "", 1).iter().map(|it| it.alerts.len()));
         let mut ledger = Ledger::default();
         ledger.add(tenant.as_str(), "g", entry(1, &[("a", Some(1)), ("b", Some(1))]));
-        ledger.supersede(HANDOVER_MS);
+        ledger.supersede(USUAL_INTERVAL_MS);
         assert_eq!(sizes(&ledger), [2]);
         let of_peer = ledger.clone();
-        ledger.supersede(HANDOVER_MS + 1);
+        ledger.supersede(USUAL_INTERVAL_MS + 1);
         ledger.merge(of_peer, 1);
         assert_eq!(sizes(&ledger), [2, 0]);
         ledger.add(tenant.as_str(), "g", entry(2, &[("a", Some(2)), ("b", None)]));
@@ -224,7 +221,7 @@ mod tests {
         let mut ledger = Ledger::default();
         ledger.add("t", "g", entry(1, &[("slow", Some(1))]));
         for (overdue_ms, expected) in [(1000, false), (1001, true)] {
-            ledger.supersede(HANDOVER_MS + overdue_ms);
+            ledger.supersede(USUAL_INTERVAL_MS + overdue_ms);
             assert_eq!(ledger.tenants["t"]["g"].state.alerts[0].is_superseded, expected);
         }
     }
@@ -233,7 +230,7 @@ mod tests {
     fn a_pending_alert_is_superseded_without_waiting_for_its_timer() {
         let mut ledger = Ledger::default();
         ledger.add("t", "g", entry(1, &[("slow", None)]));
-        ledger.supersede(HANDOVER_MS + 1);
+        ledger.supersede(USUAL_INTERVAL_MS + 1);
         assert!(ledger.tenants["t"]["g"].state.alerts[0].is_superseded);
     }
 
@@ -242,8 +239,8 @@ mod tests {
         let mut ledger = Ledger::default();
         ledger.add("t", "g", entry(1, &[("a", Some(1))]));
         let of_peer = ledger.clone();
-        ledger.expire(HANDOVER_MS + 2);
-        ledger.merge(of_peer, HANDOVER_MS + 2);
+        ledger.expire(USUAL_INTERVAL_MS + 2);
+        ledger.merge(of_peer, USUAL_INTERVAL_MS + 2);
         assert_eq!(ledger.alert_count(), 0);
     }
 }

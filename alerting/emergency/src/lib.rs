@@ -5,7 +5,6 @@
 
 // Whether this node evaluates.
 mod controller;
-mod leaders;
 mod witness;
 
 // One evaluation, from the start of an outage to its end.

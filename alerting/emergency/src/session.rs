@@ -12,6 +12,7 @@ use pharos_model::time::rfc3339;
 use pharos_model::{LabelSet, TenantId, TimestampMs};
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::emergency_alerts::{EmergencyAlert, EmergencyAlerts};
+use pharos_rules::gap::times::{CATCH_UP_MS, RESPONSE_MS, TICK_MS, duration};
 use pharos_rules::group::Rule;
 use pharos_rules::input_warning::InputWarningKind;
 use pharos_rules::manager::{Leadership, Ports, RuleManager, Settings};
@@ -30,14 +31,10 @@ use crate::store::{Auditor, EmergencyStore};
 use crate::targets::{AffectedTargets, OutageStart, Surveyor, key, up_selector};
 use crate::witness::Witness;
 
-const INTERVAL: Duration = Duration::from_millis(500);
+/// The interval at which a session and its controller look for work.
+pub(crate) const INTERVAL: Duration = duration(TICK_MS / 2);
 /// Changed rules end a session only after this time, because the next one starts with an empty head.
 const RESTART_AFTER_MIN: Duration = Duration::from_secs(60);
-/// Alerts are released only if the outage is still confirmed this long after their evaluation. A node that is being cut
-/// off sees its targets fail before it misses its witness.
-const HOLD_BACK: Duration = Duration::from_secs(5);
-/// The timers of a rule that has not been evaluated for this long are not handed over.
-const TIMER_VALIDITY_MS: i64 = 120_000;
 /// The annotation that marks the alerts of an emergency evaluation.
 const ANNOTATION: &str = "pharos_outage";
 const EMPTY_REGISTRY: &str = "a new registry has no metrics that could collide";
@@ -186,7 +183,8 @@ impl Ruler {
                 let state =
                     Arc::new(EmergencyAlerts { slot, alerts: new_alerts(&configured, &state, outage, &errors) });
                 let entry = Entry { interval_ms: configured.interval_ms, outage_at: context.clock.now_ms(), state };
-                let until = context.clock.monotonic() + HOLD_BACK;
+                // A node that is being cut off sees its targets fail before it misses its witness.
+                let until = context.clock.monotonic() + duration(RESPONSE_MS);
                 self.held.push_back(HeldAlerts { until, group: configured.key(), entry });
             }
         }
@@ -232,7 +230,8 @@ fn new_alerts(
         rfc3339(outage.noticed_at)
     );
 
-    let confirmed_after = state.evaluated_at.map(|at| at - TIMER_VALIDITY_MS);
+    // The timers of a rule that has been failing for longer are not handed over.
+    let confirmed_after = state.evaluated_at.map(|at| at - CATCH_UP_MS);
     let mut alerts = Vec::new();
     for (rule, state) in configured.group.rules.iter().zip(&state.rules) {
         let expression: Arc<str> = rule.query().into();

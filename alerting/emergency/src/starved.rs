@@ -3,7 +3,8 @@
 
 use pharos_ingest::scrape::{ScrapeStatus, Starvation, Target};
 use pharos_model::TimestampMs;
-use pharos_rules::gap::{CATCH_UP_MS, StarvedTarget};
+use pharos_rules::gap::StarvedTarget;
+use pharos_rules::gap::times::CATCH_UP_MS;
 
 /// Returns the targets that starve, or have done so within [`CATCH_UP_MS`].
 pub fn recent(scrapes: &ScrapeStatus, now: TimestampMs) -> Vec<StarvedTarget> {

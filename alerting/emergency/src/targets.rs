@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 use pharos_ingest::scrape::{Ownership, ScrapeStatus, Starvation};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, Layout, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
-use pharos_rules::gap::{Gap, HOLD_MAX_MS, Starvations};
+use pharos_rules::gap::times::{DETECTION_MS, HOLD_MAX_MS};
+use pharos_rules::gap::{Gap, Starvations, Timeline};
 use pharos_rules::store::Store;
 use tokio::sync::watch;
 
@@ -17,8 +18,6 @@ use crate::context::Host;
 use crate::head::TenantHead;
 use crate::{catch_up, starved};
 
-/// The failure detector notices an outage within this time.
-pub(crate) const DETECTION_MS: i64 = 10_000;
 /// How far back the last scrapes are looked for, in case the surviving replica had fallen behind.
 const REPLICA_LAG_MAX_MS: i64 = 3_600_000;
 /// How far back a node looks for the start of an outage that began before it did.
@@ -32,6 +31,11 @@ pub(crate) struct OutageStart {
 }
 
 impl OutageStart {
+    pub(crate) fn from_timeline(timeline: &Timeline, now: TimestampMs) -> Self {
+        let noticed_at = timeline.last_outage().map_or(now, |outage| outage.range.start_ms);
+        Self { noticed_at, is_exact: timeline.has_worked_before(noticed_at) }
+    }
+
     /// Returns how far back the last stored samples are looked for.
     pub(crate) fn earliest(self) -> TimestampMs {
         self.noticed_at - if self.is_exact { REPLICA_LAG_MAX_MS } else { OUTAGE_AGE_MAX_MS }

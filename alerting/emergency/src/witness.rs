@@ -5,26 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pharos_model::{NodeId, PartitionId};
-use pharos_rules::gap::RELAPSE_MS;
+use pharos_rules::gap::times::{DETECTION_MS, ELECTION_MS, LASTING_MS, RELAPSE_MS, RESPONSE_MS, TICK_MS, duration};
 use pharos_storage::backup::{KnockResponse, Standing};
-
-/// For how long an outage must be confirmed before alerts are released.
-pub(crate) const RELEASE_AFTER: Duration = Duration::from_secs(20);
-/// What the bucket or the peers have shown counts for this long, so that one failed request does not end an evaluation.
-const EVIDENCE_VALIDITY: Duration = Duration::from_secs(10);
-
-/// Contact with a quorum ends an outage only after this time, because a node in a crash loop makes contact too.
-const CONTACT_MAX: Duration = Duration::from_millis(RELAPSE_MS.unsigned_abs());
-/// Contact that is no longer than this counts as a part of the outage, because it is too short for rules to recover.
-const BRIEF_CONTACT_MAX: Duration = Duration::from_secs(10);
-/// A node that has just been heard may lead with the vote of this one, and be gone again, so its response is ignored this long.
-const NEWCOMER_FOR: Duration = Duration::from_secs(8);
-/// The interval between observations.
-pub(crate) const ASK_INTERVAL: Duration = Duration::from_secs(1);
-/// A follower is left to evaluate once it has kept responding for this long. One in a crash loop would never do so.
-const FOLLOWER_ALIVE_AFTER: Duration = Duration::from_secs(5);
-/// A live node responds again within this time.
-const RESPONSE_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The storage nodes as this node's failure detector sees them.
 #[derive(Clone, Debug, Default)]
@@ -74,9 +56,10 @@ impl Witness {
         now: Duration,
     ) {
         if let (Some(_), Some(period)) = (self.contact_since.take(), &mut self.confirmed) {
-            let skipped = now.saturating_sub(period.until + ASK_INTERVAL);
+            let skipped = now.saturating_sub(period.until + duration(TICK_MS));
             period.until += skipped;
-            if skipped > BRIEF_CONTACT_MAX {
+            // Brief contact counts as a part of the outage, because it is too short for rules to recover.
+            if skipped > duration(DETECTION_MS) {
                 period.since += skipped;
             }
         }
@@ -85,29 +68,31 @@ impl Witness {
         let has_bucket = view.missing.iter().all(|node| responses.contains_key(node));
         let has_majority = 2 * (agreeing_peers + 1) > view.members;
 
+        // A node that has just been heard may lead with the vote of this one, and be gone again, so it is ignored at first.
         let new: Vec<_> = responses
             .iter()
-            .filter(|(node, _)| self.heard_since.get(node).is_none_or(|since| now >= *since + NEWCOMER_FOR))
+            .filter(|(node, _)| self.heard_since.get(node).is_none_or(|since| now >= *since + duration(ELECTION_MS)))
             .filter(|(node, response)| self.responses.get(node).is_some_and(|known| known != *response))
             .map(|(node, response)| (*node, response.standing()))
             .collect();
         for (node, _) in &new {
-            let recent = self.responding.get(node).filter(|period| now <= period.until + RESPONSE_PAUSE_MAX);
+            let recent = self.responding.get(node).filter(|period| now <= period.until + duration(RESPONSE_MS));
             let since = recent.map_or(now, |period| period.since);
             self.responding.insert(*node, Period { since, until: now });
         }
 
         // Of several nodes that are cut off from each other and lead nothing, the one with the lowest ID evaluates.
-        // A node that leads must not leave it to them, because its response rules their evaluations out.
+        // A node that leads must not leave it to them, because its response rules their evaluations out. One in a crash
+        // loop does not keep responding, and would never evaluate.
         let evaluates = |node: NodeId| {
             node < view.own
                 && !view.leads
                 && !has_majority
-                && now >= self.responding[&node].since + FOLLOWER_ALIVE_AFTER
+                && now >= self.responding[&node].since + duration(RESPONSE_MS)
         };
         let is_contradicted = new.iter().any(|&(node, standing)| standing != Standing::Follows || evaluates(node));
 
-        self.served = self.served.filter(|period| now <= period.until + EVIDENCE_VALIDITY);
+        self.served = self.served.filter(|period| now <= period.until + duration(DETECTION_MS));
         if new.iter().any(|&(_, standing)| standing == Standing::Serves) {
             self.served.get_or_insert(Period { since: now, until: now }).until = now;
         }
@@ -130,8 +115,9 @@ impl Witness {
     /// leaders. If that was during the outage, this node was only cut off.
     pub(crate) fn observe_contact(&mut self, view: &ClusterView, led_since: Option<Duration>, now: Duration) {
         let since = *self.contact_since.get_or_insert(now);
-        let is_refuted = self.confirmed.zip(led_since).is_some_and(|(period, at)| at + ASK_INTERVAL < period.until);
-        if is_refuted || self.confirmed_for(now).is_none() || now >= since + CONTACT_MAX {
+        let is_refuted =
+            self.confirmed.zip(led_since).is_some_and(|(period, at)| at + duration(TICK_MS) < period.until);
+        if is_refuted || self.confirmed_for(now).is_none() || now >= since + duration(RELAPSE_MS) {
             *self = Self::default();
         }
         // What these nodes respond while they are in contact says nothing about the time after it.
@@ -151,14 +137,15 @@ impl Witness {
 
     /// Returns when the outage was last confirmed, once it has lasted long enough for alerts to be released.
     pub(crate) fn releasable_until(&self, now: Duration) -> Option<Duration> {
-        let is_releasable = self.contact_since.is_none() && self.confirmed_for(now) >= Some(RELEASE_AFTER);
+        let is_releasable = self.contact_since.is_none() && self.confirmed_for(now) >= Some(duration(LASTING_MS));
         self.confirmed.filter(|_| is_releasable).map(|period| period.until)
     }
 
-    /// Returns for how long the outage has been confirmed, or `None` if there is no current evidence.
+    /// Returns for how long the outage has been confirmed, or `None` if there is no current evidence. One failed request
+    /// does not end that.
     pub(crate) fn confirmed_for(&self, now: Duration) -> Option<Duration> {
         let at = self.contact_since.unwrap_or(now);
-        let current = self.confirmed.filter(|period| at <= period.until + EVIDENCE_VALIDITY);
+        let current = self.confirmed.filter(|period| at <= period.until + duration(DETECTION_MS));
         current.map(|period| period.until - period.since)
     }
 }
@@ -213,7 +200,7 @@ mod tests {
         witness.observe(&view, BTreeMap::new(), 0, Duration::ZERO);
         witness.observe_contact(&view, None, Duration::from_secs(1));
         witness.observe(&view, BTreeMap::new(), 0, Duration::from_secs(25));
-        assert_eq!(witness.confirmed_for(Duration::from_secs(25)), Some(ASK_INTERVAL));
+        assert_eq!(witness.confirmed_for(Duration::from_secs(25)), Some(duration(TICK_MS)));
     }
 
     #[test]

@@ -8,11 +8,9 @@ use pharos_model::labels::METRIC_NAME;
 use super::alert::{ALERTS, Alert, AlertState, RestoredAlert, charged_bytes};
 use super::configured_group::ConfiguredGroup;
 use super::emergency_alerts::{EmergencyAlert, EmergencyAlerts};
+use super::gap::times::USUAL_INTERVAL_MS;
 use super::restore::{RESUME_INTERVALS, pause_max, writers};
 use super::state::{GroupState, RuleState};
-
-/// A pending alert can be resumed for at least this long, because its target must be scraped again.
-const RESUME_MIN_MS: i64 = 60_000;
 
 impl EmergencyAlerts {
     /// Adds the alerts to a group's state. The firing ones are not resolved by the next evaluation.
@@ -20,7 +18,7 @@ impl EmergencyAlerts {
         // A timer is taken over only once, or an alert that has ended since would resume it.
         let has_new_timers =
             state.adopted_slot < Some(self.slot) && now - self.slot <= pause_max(configured.interval_ms);
-        let until = now + (RESUME_INTERVALS * configured.interval_ms).max(RESUME_MIN_MS);
+        let until = now + (RESUME_INTERVALS * configured.interval_ms).max(USUAL_INTERVAL_MS);
         for alert in self.alerts.iter().filter(|alert| !alert.is_superseded) {
             match (alert.rule_in(configured), alert.fired_at) {
                 (Some(at), Some(fired_at)) => alert.adopt_firing(&mut state.rules[at], fired_at, now),

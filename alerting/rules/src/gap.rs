@@ -1,9 +1,11 @@
 //! The periods in which Pharos could not store samples, and how far each reaches into the input of a rule.
-//! `docs/adr/0063-missing-input.md` has the reasons for the bounds. Nothing here reads a clock or does I/O.
+//! `docs/adr/0093-outages.md` has the reasons for the bounds. Nothing here reads a clock or does I/O.
 
 mod delays;
 mod outage;
 mod starvation;
+mod timeline;
+pub mod times;
 mod tracker;
 
 use pharos_model::time::rfc3339;
@@ -15,37 +17,14 @@ pub(crate) use self::delays::is_overtaken;
 pub use self::outage::Outage;
 pub(crate) use self::starvation::failed_targets;
 pub use self::starvation::{Starvations, StarvedTarget};
+pub use self::timeline::{ClusterState, Timeline};
+use self::times::{
+    CATCH_UP_MS, DETECTION_MS, HOLD_MAX_MS, LASTING_MS, ONGOING_MS, RELAPSE_MS, RESUMPTION_MS, SAMPLE_DISTANCE_MS,
+};
 pub use self::tracker::{GapTracker, SharedPeriods};
 use crate::doubt::Effect;
 use crate::inputs::Input;
 
-/// A shorter gap, such as that of a failover, holds back only resolutions.
-pub const LASTING_MS: i64 = 20_000;
-/// Losses of a quorum that are closer together than this are one outage.
-pub const RELAPSE_MS: i64 = 30_000;
-/// After a gap, targets have this long to be scraped again, and senders to catch up. A series that was silent for this
-/// long before a gap has ended by itself.
-pub const CATCH_UP_MS: i64 = 120_000;
-/// No gap holds anything back for longer than this after its end, and no failed scrape or write after its start.
-/// Neither do gaps that follow each other withhold a result for longer.
-pub const HOLD_MAX_MS: i64 = 300_000;
-/// While another node is missing, a longer pause between a node's observations may itself have cost the quorum. An
-/// observation takes up to four seconds.
-pub const PAUSE_WITHOUT_SPARE_MAX_MS: i64 = 4_500;
-/// For this long after a gap, it holds back the rules whose series cannot be checked.
-const UNCHECKED_MS: i64 = 30_000;
-/// A gap begins at the last check that found no fault. Samples may still have been stored for this long.
-pub(crate) const ONSET_MS: i64 = 10_000;
-/// A gap is forgotten this long after its end. That leaves time for rules with a query offset.
-const KEPT_MS: i64 = 900_000;
-/// The history of a peer whose clock differs by more is ignored, because it would hide an outage.
-const CLOCK_DIFFERENCE_MAX_MS: i64 = 10_000;
-/// What a node has reported within this time still holds.
-const ONGOING_MS: i64 = 6_000;
-/// Nodes resume their scrapes within this time after a gap.
-const RESUMPTION_MS: i64 = 15_000;
-/// The longest usual distance between two samples of a series, with a margin.
-const SAMPLE_DISTANCE_MS: i64 = 65_000;
 /// A gap that covers at most this fraction of a range does not count.
 pub(crate) const NEGLIGIBLE_SHARE_DIVISOR: i64 = 10;
 
@@ -155,7 +134,7 @@ impl Gap {
 
     /// Returns whether an evaluation at `at` draws no conclusion if its series cannot be checked.
     pub(crate) fn holds_unchecked(&self, at: TimestampMs) -> bool {
-        self.is_lasting() && !self.is_open && (self.from_ms..=self.to_ms + UNCHECKED_MS).contains(&at)
+        self.is_lasting() && !self.is_open && (self.from_ms..=self.to_ms + RELAPSE_MS).contains(&at)
     }
 
     /// Returns the times in which to look for the newest sample of each series of `input`, unless all have had the time
@@ -176,7 +155,7 @@ impl Gap {
     pub(crate) fn midway_lookup(&self, input: &Input, at: TimestampMs) -> Option<TimeRange> {
         let whole = self.lookup(input, at).filter(|_| self.is_lasting() && self.is_open && input.range_ms > 0)?;
         let end_ms = whole.end_ms.saturating_sub(input.range_ms / 2);
-        let is_in_gap = end_ms > self.from_ms + ONSET_MS + age_max_ms(input);
+        let is_in_gap = end_ms > self.from_ms + DETECTION_MS + age_max_ms(input);
         (is_in_gap && !input.is_tested_for_absence).then(|| TimeRange::new(whole.start_ms, end_ms))
     }
 
@@ -194,7 +173,7 @@ impl Gap {
         let has_resumed = !self.is_open && newest_ms > self.to_ms;
         // A sample from a moment of contact does not show that its series has gone on through a later loss.
         let onset_ms = self.last_onset_ms.filter(|onset_ms| *onset_ms < end_ms).unwrap_or(self.from_ms);
-        let has_gone_on = newest_ms > onset_ms + ONSET_MS && end_ms - newest_ms <= age_max_ms(input);
+        let has_gone_on = newest_ms > onset_ms + DETECTION_MS && end_ms - newest_ms <= age_max_ms(input);
         (!has_resumed && !has_gone_on).then(|| effect_of_old_samples(input))
     }
 
@@ -261,7 +240,7 @@ impl Gap {
 
     /// Returns the times in which only a series without a hole has samples.
     pub(crate) fn hole(&self) -> TimeRange {
-        TimeRange::new(self.from_ms + ONSET_MS, self.to_ms - ONGOING_MS)
+        TimeRange::new(self.from_ms + DETECTION_MS, self.to_ms - ONGOING_MS)
     }
 }
 

@@ -5,13 +5,12 @@ mod peers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_emergency::{Context, Host, Metrics, ScrapeSetup};
 use pharos_model::supervisor::Need;
-use pharos_model::{Layout, NodeId, PartitionId, TenantId};
+use pharos_model::{Layout, NodeId, TenantId};
 use pharos_query::source::SeriesOverlay;
 use pharos_rules::manager::RuleManager;
 use pharos_rules::store::Store;
@@ -28,8 +27,6 @@ use crate::owned_runtime::OwnedRuntime;
 const HEAD_MEMORY_DIVISOR: usize = 3;
 /// Queries and scrapes run on their usual threads, so these only check inputs and expand templates.
 const THREADS: usize = 2;
-/// A partition that provides no read index within this time counts as having no leader.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 struct NodeHost {
@@ -80,14 +77,6 @@ impl Host for NodeHost {
 
     fn layout(&self, tenant: &TenantId) -> Layout {
         self.store.layout_of(tenant)
-    }
-
-    fn partitions_without_leader(&self) -> BoxFuture<'_, BTreeSet<PartitionId>> {
-        Box::pin(async move {
-            let node = &self.store.node;
-            let indexes = node.cluster.read_indexes(node.local.partitions(), LEADER_TIMEOUT).await;
-            indexes.into_iter().filter(|(_, index)| index.is_err()).map(|(partition, _)| partition).collect()
-        })
     }
 
     fn knock(&self, nodes: BTreeSet<NodeId>) -> BoxFuture<'_, BTreeMap<NodeId, KnockResponse>> {

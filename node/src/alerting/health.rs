@@ -1,17 +1,15 @@
 //! Watches whether rules see current data, from sources that need neither a stored sample nor a quorum: the outcome of
-//! appends, the failure detector, and the reports of live peers. `docs/adr/0027-alerting-during-outages.md` has the
+//! appends, the failure detector, and the reports of live peers. `docs/adr/0093-outages.md` has the
 //! reasons.
 
 mod built_in;
-mod disturbance;
 mod gaps;
-mod quorum_loss;
+mod observer;
 mod starved;
 mod undone_work;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
@@ -21,9 +19,9 @@ use pharos_ingest::receive::Receiver;
 use pharos_ingest::scrape::ScrapeStatus;
 use pharos_model::supervisor::Need;
 use pharos_model::{LabelSet, NodeId, TimestampMs, metrics};
-use pharos_replica::peers::reachability::Reachability;
 use pharos_replica::peers::{Message, Raw, client};
-use pharos_rules::gap::{Cause, Gap, LASTING_MS, SharedPeriods, StarvedTarget};
+use pharos_rules::gap::times::{LASTING_MS, RELAPSE_MS, REPORT_MS, duration};
+use pharos_rules::gap::{Cause, SharedPeriods, StarvedTarget};
 use pharos_rules::manager::RuleManager;
 use pharos_template::local_zone;
 use prometheus::{IntGauge, Registry};
@@ -39,19 +37,11 @@ use crate::alerting::tenants::Tenants;
 use crate::alerting::transport::AlertingRequest;
 use crate::views::ClusterViews;
 use built_in::BuiltInAlerts;
-use disturbance::{APPEND_TIMEOUT, Disturbance};
 pub(crate) use gaps::Gaps;
-use quorum_loss::QuorumLoss;
 pub(crate) use starved::StarvationAnnouncer;
 
-/// The interval between checks, and the timeout for a peer's report.
-const INTERVAL: Duration = Duration::from_secs(2);
 /// How long appends must keep failing before that is reported.
 const APPENDS_FAIL_FOR: Duration = Duration::from_secs(60);
-/// A partition that has a quorum for this long and still no leader is not about to get one.
-const ELECTION_MAX: Duration = Duration::from_secs(30);
-/// A built-in alert is resolved when no node has raised it for this long.
-const ALERT_VALIDITY_MS: i64 = 30_000;
 /// The name under which built-in alerts are sent to external Alertmanagers.
 const GROUP: &str = "pharos;built-in";
 
@@ -86,10 +76,6 @@ pub(crate) struct HealthMonitor {
 /// The state that is carried from one check to the next.
 #[derive(Debug, Default)]
 struct Previous {
-    quorum_loss: QuorumLoss,
-    disturbance: Disturbance,
-    /// Since when all partitions have had a quorum, but not all a leader.
-    leaderless_since: Option<Duration>,
     /// The alerts about the nodes that were missing when the quorum of the current outage was last lacking.
     missing_nodes: BuiltInAlerts,
     /// The task that writes the gaps to the disk, which may hang.
@@ -106,6 +92,9 @@ impl HealthMonitor {
         let help = "Tenants whose pushes some node has delayed in the last two minutes. More than 128 count as 129.";
         let delayed = metrics::gauge(registry, "pharos_rule_delayed_tenants", help)?;
 
+        if self.has_rules {
+            self.node.tasks.spawn("outage-observer", Need::Optional, self.node.clone(), observer::run);
+        }
         let state = (self.clone(), held, delayed);
         self.node.tasks.spawn("alerting-health", Need::Optional, state, |(it, held, delayed)| it.run(held, delayed));
         Ok(())
@@ -119,8 +108,8 @@ impl HealthMonitor {
                 self.show_hold(&held);
                 delayed.set(self.node.gaps.tracker.lock().recent_delays(self.node.clock().now_ms()) as i64);
             };
-            // A peer that has just died delays a check. Skipping the next one could miss every loss of a crash loop.
-            join(pharos_tick::tick(INTERVAL), check).await;
+            // A peer that has just died delays a check, which must not cost the next one.
+            join(pharos_tick::tick(duration(REPORT_MS)), check).await;
         }
     }
 
@@ -139,9 +128,6 @@ impl HealthMonitor {
     async fn check(&self, previous: &mut Previous) {
         let node = &self.node;
         let reachability = node.local.locator.reachability();
-        if self.has_rules {
-            self.observe_quorum(&reachability, previous);
-        }
         node.record_delays(self.receiver.take_delays());
         let failure = node.router().health().longest_failure(node.clock().monotonic());
         let own = Report {
@@ -164,7 +150,7 @@ impl HealthMonitor {
         let failed_for = reports.iter().filter_map(|(_, it)| it.appends_failed_for_ms).max().map(Duration::from_millis);
         let is_in_outage = node.gaps.is_in_outage(node.clock().now_ms());
         let was_quorum_lost = !previous.missing_nodes.is_empty();
-        let is_quorum_lost = previous.quorum_loss.is_outage();
+        let is_quorum_lost = node.gaps.tracker.lock().timeline().is_quorum_lost();
         if !is_quorum_lost {
             previous.missing_nodes.clear();
         } else if reachability.lacks_quorum() {
@@ -199,35 +185,6 @@ impl HealthMonitor {
 
         // This comes last, because an Alertmanager that has just started notifies as soon as it knows that nodes are missing.
         self.set_stale_rules(stale);
-    }
-
-    /// Records whether all partitions have a quorum and a leader.
-    fn observe_quorum(&self, reachability: &Reachability, previous: &mut Previous) {
-        let node = &self.node;
-        let lacks_quorum = reachability.lacks_quorum();
-        let has_leaders = node.member.is_none() || node.emergency.has_leaders();
-        let monotonic = node.clock().monotonic();
-        let now = node.clock().now_ms();
-        previous.quorum_loss.observe(lacks_quorum, monotonic);
-        if reachability.topology.storage_members().any(|member| !reachability.reaches(member.spec.id)) {
-            node.gaps.tracker.lock().observe_missing_node(now);
-        }
-        node.gaps.tracker.lock().observe(!lacks_quorum && has_leaders, now);
-
-        let leaderless_since = previous.leaderless_since.unwrap_or(monotonic);
-        previous.leaderless_since = (!lacks_quorum && !has_leaders).then_some(leaderless_since);
-        let are_leaders_overdue = previous.leaderless_since.is_some_and(|at| monotonic >= at + ELECTION_MAX);
-        node.gaps.are_leaders_overdue.store(are_leaders_overdue, Ordering::Relaxed);
-
-        // An outage explains these failures, which would otherwise be reported as a second one after it.
-        let is_recent = |gap: &Gap| gap.cause == Cause::Outage && now - gap.to_ms <= APPEND_TIMEOUT.as_millis() as i64;
-        let had_outage = node.gaps.tracker.lock().gaps(now, false).iter().any(is_recent);
-        if previous.quorum_loss.is_outage() || had_outage && !are_leaders_overdue {
-            node.router().health().forget();
-        }
-        if let Some(since) = previous.disturbance.observe(lacks_quorum, monotonic) {
-            node.router().health().forget_since(since);
-        }
     }
 
     /// Adds the reports of all nodes to the history of gaps, and saves that.
@@ -286,7 +243,7 @@ impl HealthMonitor {
     async fn reports_of(&self, peers: &BTreeSet<NodeId>) -> Vec<(NodeId, Report)> {
         let request_report = |peer: NodeId| async move {
             let peers = &**self.node.local.locator.peers();
-            let Raw(response) = client::call(peers, peer, &AlertingRequest::Health, INTERVAL).await.ok()?;
+            let Raw(response) = client::call(peers, peer, &AlertingRequest::Health, duration(REPORT_MS)).await.ok()?;
             Some((peer, Report::from_bytes(response).ok()?))
         };
         let requests: Vec<_> = peers.iter().copied().map(request_report).collect();
@@ -306,14 +263,20 @@ impl HealthMonitor {
                 starts_at: *previous.alerts_since.entry(labels.clone()).or_insert(now),
                 labels,
                 annotations: [("summary", summary), ("runbook_url", runbook)].into(),
-                ends_at: Some(now + ALERT_VALIDITY_MS),
+                // It outlasts a moment of contact.
+                ends_at: Some(now + RELAPSE_MS),
                 generator_url: format!("{}/cluster", self.external_url).into(),
             }
         };
         let alerts = alerts.into_iter().map(alert).collect();
-        let interval_ms = INTERVAL.as_millis() as i64;
-        let batch =
-            Arc::new(AlertBatch { group: GROUP.into(), record: 0, slot: now, interval_ms, is_newest: true, alerts });
+        let batch = Arc::new(AlertBatch {
+            group: GROUP.into(),
+            record: 0,
+            slot: now,
+            interval_ms: REPORT_MS,
+            is_newest: true,
+            alerts,
+        });
 
         late_sources::alert::tell_tenants(&self.tenants, &batch);
         self.external_alertmanagers.notify(batch.clone());

@@ -10,22 +10,17 @@ use pharos_model::vector::Element;
 use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
 use pharos_rules::doubt::{Doubt, Doubts, Effect};
 use pharos_rules::gap::Gap as RecordedGap;
+use pharos_rules::gap::times::{DETECTION_MS, RESPONSE_MS, TICK_MS, USUAL_INTERVAL_MS, duration};
 use pharos_rules::store::{NewSample, Store, markers};
 
 use crate::catch_up;
 use crate::coverage::Gap;
 use crate::head::TenantHead;
 use crate::plan::{Plan, PlannedInput, RuleId};
-use crate::targets::{DETECTION_MS, Scraper, Survey, Surveyor, TargetState, key};
+use crate::targets::{Scraper, Survey, Surveyor, TargetState, key};
 
-/// For how long the rules of a tenant share one survey of its targets.
-const SURVEY_VALIDITY: Duration = Duration::from_secs(1);
 /// For how long a rule waits for the first scrape of a target, before it goes on without that target.
 const SCRAPE_WAIT_MAX: Duration = Duration::from_secs(30);
-/// A recording rule is current for two of its intervals plus this time.
-const RECORDING_GRACE_MS: i64 = 5_000;
-/// How far the timestamps that a target exposes may lag behind its scrapes.
-const TIMESTAMP_LAG_MAX_MS: i64 = 60_000;
 
 const STARVED: &str = "was not scraped, because this node lacks the memory or the CPU";
 
@@ -175,7 +170,7 @@ impl Auditor {
         let is_regular = self.is_regular(id.group, inputs, ts);
         self.head.write(series.into_iter().map(|Element { labels, point }| NewSample { labels, ts, point }));
         let interval_ms = self.plan.groups[id.group].interval_ms;
-        let current_until = ts + 2 * interval_ms + RECORDING_GRACE_MS;
+        let current_until = ts + 2 * interval_ms + RESPONSE_MS;
         let mut recordings = self.recordings.lock();
         let since = recordings.get(&id).filter(|run| ts <= run.newest + interval_ms).map_or(ts, |run| run.since);
         let regular_since = is_regular.then(|| recordings.get(&id).and_then(|run| run.regular_since).unwrap_or(ts));
@@ -195,7 +190,7 @@ impl Auditor {
     async fn survey(&self) -> Result<Arc<Survey>, String> {
         let mut last = self.survey.lock().await;
         if let Some((survey, at)) = &*last
-            && self.clock.monotonic() < *at + SURVEY_VALIDITY
+            && self.clock.monotonic() < *at + duration(TICK_MS)
         {
             return Ok(survey.clone());
         }
@@ -293,13 +288,13 @@ impl Auditor {
                 if was_scraped || evidence.scraped_families.contains(&family) =>
             {
                 // A series with timestamps of its own ends without a marker, and may have done so before the gap.
-                let had_ended = last_stored.iter().min().is_some_and(|at| newest.ts < at - TIMESTAMP_LAG_MAX_MS);
+                let had_ended = last_stored.iter().min().is_some_and(|at| newest.ts < at - USUAL_INTERVAL_MS);
                 if had_ended { Finding::Stored } else { Finding::Refreshed { since, interval_ms } }
             }
             (Scraper::Awaited, None) if current.contains(&newest.ts) => Finding::Stored,
             (Scraper::Leader, None) if evidence.survey.has_quorum(&self.head.tenant, &newest.labels) => {
                 let stored_at = evidence.stored_families[&family];
-                let keeps_up = last_stored.iter().any(|scraped_at| stored_at >= scraped_at - TIMESTAMP_LAG_MAX_MS);
+                let keeps_up = last_stored.iter().any(|scraped_at| stored_at >= scraped_at - USUAL_INTERVAL_MS);
                 if was_scraped || keeps_up && stored_at > self.surveyor.outage.noticed_at {
                     Finding::Stored
                 } else {

@@ -9,10 +9,8 @@ use tracing::warn;
 
 use super::{EvaluationContext, EvaluationSlot};
 use crate::doubt::{Doubt, Doubts, Effect};
-use crate::gap::{
-    CATCH_UP_MS, Cause, Gap, HOLD_MAX_MS, effect_of_old_samples, effect_of_thin_range, failed_targets, is_overtaken,
-    target_of,
-};
+use crate::gap::times::{CATCH_UP_MS, HOLD_MAX_MS};
+use crate::gap::{Cause, Gap, effect_of_old_samples, effect_of_thin_range, failed_targets, is_overtaken, target_of};
 use crate::group::AlertingRule;
 use crate::input_warning::{InputWarning, InputWarningKind};
 use crate::inputs::{self, Input};

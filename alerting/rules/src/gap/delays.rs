@@ -4,17 +4,13 @@
 use pharos_model::{TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    CATCH_UP_MS, CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, HOLD_MAX_MS, KEPT_MS, LASTING_MS, ONSET_MS, RESUMPTION_MS,
-    SAMPLE_DISTANCE_MS, age_max_ms, effect_of_old_samples,
-};
+use super::times::{CATCH_UP_MS, DETECTION_MS, HOLD_MAX_MS, KEPT_MS, LASTING_MS, RESUMPTION_MS, SAMPLE_DISTANCE_MS};
+use super::{Cause, Gap, age_max_ms, effect_of_old_samples};
 use crate::doubt::Effect;
 use crate::inputs::Input;
 
 /// Maximum number of delays that name their tenant. Further ones count for all tenants.
 const NAMED_MAX: usize = 128;
-/// A delay stays open for this long after the last refusal. It covers the backoff of a sender, its wait, and the report.
-const OPEN_AFTER_REFUSAL_MS: i64 = 15_000;
 
 /// A period in which pushes were delayed again and again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +51,7 @@ impl Delays {
 
     /// Drops what is old. Times in the future are from before the clock was set back.
     pub(super) fn tidy(&mut self, now: TimestampMs) {
-        self.0.retain(|delay| (-CLOCK_DIFFERENCE_MAX_MS..=KEPT_MS).contains(&(now - delay.to_ms)));
+        self.0.retain(|delay| (-DETECTION_MS..=KEPT_MS).contains(&(now - delay.to_ms)));
     }
 
     /// Returns the delays after which senders may still be catching up.
@@ -73,7 +69,7 @@ impl Delays {
                 cause: Cause::DelayedPushes { tenant: delay.tenant.clone() },
                 from_ms: earlier.iter().filter(is_pending).map(|gap| gap.from_ms).fold(delay.from_ms, i64::min),
                 to_ms: delay.to_ms,
-                is_open: now - delay.to_ms <= OPEN_AFTER_REFUSAL_MS,
+                is_open: now - delay.to_ms <= RESUMPTION_MS,
                 last_onset_ms: Some(delay.from_ms),
             }
         };
@@ -122,7 +118,7 @@ pub(super) fn effect_of_series(
     } else if end_ms - newest_ms > age_max_ms(input) {
         Some(effect_of_old_samples(input))
     } else {
-        (newest_ms <= onset_ms(gap) + ONSET_MS).then_some(Effect::HoldsEnd)
+        (newest_ms <= onset_ms(gap) + DETECTION_MS).then_some(Effect::HoldsEnd)
     }
 }
 

@@ -3,10 +3,8 @@
 
 use pharos_model::{TimeRange, TimestampMs};
 
-use super::{Cause, Gap, LASTING_MS, RELAPSE_MS};
-
-/// An outage is reported until the quorum has been back for this long.
-const ENDED_AFTER_MS: i64 = 10_000;
+use super::times::{DETECTION_MS, LASTING_MS, RELAPSE_MS};
+use super::{Cause, Gap};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Outage {
@@ -43,7 +41,7 @@ impl Outage {
 
     /// Returns whether the outage lasts, and the quorum has been back for no more than a moment.
     pub fn is_reported(&self, now: TimestampMs) -> bool {
-        self.is_lasting() && now < self.range.end_ms + ENDED_AFTER_MS
+        self.is_lasting() && now < self.range.end_ms + DETECTION_MS
     }
 
     /// Like [`Self::is_reported`], but an outage that has relapsed goes on until it can do so no more. A moment of contact

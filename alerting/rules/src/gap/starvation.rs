@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use pharos_model::TimestampMs;
 use serde::{Deserialize, Serialize};
 
-use super::{CATCH_UP_MS, CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, KEPT_MS, ONGOING_MS};
+use super::times::{CATCH_UP_MS, DETECTION_MS, KEPT_MS, ONGOING_MS};
+use super::{Cause, Gap};
 use crate::inputs::Input;
 
 /// Maximum number of starvations. Further targets count as down.
@@ -43,7 +44,7 @@ struct Starvation {
 impl Starvations {
     pub fn record(&mut self, targets: &[StarvedTarget], now: TimestampMs) {
         // Times in the future are from before the clock was set back.
-        self.all.retain(|_, it| (-CLOCK_DIFFERENCE_MAX_MS..=KEPT_MS).contains(&(now - it.to_ms)));
+        self.all.retain(|_, it| (-DETECTION_MS..=KEPT_MS).contains(&(now - it.to_ms)));
 
         for StarvedTarget { tenant, job, instance, since_ms, until_ms, heard_ms } in targets.iter().cloned() {
             let key = ((tenant, job, instance), since_ms);

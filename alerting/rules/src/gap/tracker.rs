@@ -7,15 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::delays::{Delay, Delays};
 use super::outage::Outage;
-use super::{
-    CLOCK_DIFFERENCE_MAX_MS, Cause, Gap, KEPT_MS, LASTING_MS, ONGOING_MS, PAUSE_WITHOUT_SPARE_MAX_MS, RELAPSE_MS,
-    Starvations, StarvedTarget,
-};
+use super::timeline::{ClusterState, Timeline};
+use super::times::{DETECTION_MS, KEPT_MS, LASTING_MS, ONGOING_MS, RELAPSE_MS, SILENCE_MS};
+use super::{Cause, Gap, Starvations, StarvedTarget};
 
-/// A longer pause between observations means that the process was suspended, and vouches for nothing.
-const PAUSE_MAX_MS: i64 = 20_000;
-/// A shorter distance between two periods shows only that nodes observe at different moments.
-const HOLE_MIN_MS: i64 = 3_000;
 /// Maximum number of periods. Beyond it, the shortest ones count as part of their outage.
 const PERIODS_MAX: usize = 64;
 
@@ -40,10 +35,7 @@ pub struct SharedPeriods {
 pub struct GapTracker {
     /// The periods in which some node saw a quorum and a leader of every partition.
     working: Periods,
-    /// When this node last saw that, unless it has seen otherwise since.
-    working_at: Option<TimestampMs>,
-    /// Whether this node has ever seen that. Until then, it takes the word of its peers.
-    has_worked: bool,
+    timeline: Timeline,
     /// The failed writes that nodes have reported.
     failures: Vec<Gap>,
     starvations: Starvations,
@@ -66,20 +58,15 @@ impl GapTracker {
         Self { failures, starvations, delays, saved_outages, stored_until, ..Self::default() }
     }
 
-    /// Records whether every partition has a quorum and a leader, as far as this node sees.
-    pub fn observe(&mut self, is_working: bool, now: TimestampMs) {
-        if is_working {
-            let from_ms = self.working_at.filter(|_| self.is_working(now)).unwrap_or(now).min(now);
-            self.working.insert(TimeRange::new(from_ms, now));
-        }
-        self.working_at = is_working.then_some(now);
-        self.has_worked |= is_working;
+    /// Adds an observation of this node to its timeline, which vouches for the cluster while that works.
+    pub fn observe(&mut self, state: ClusterState, is_node_missing: bool, now: TimestampMs) {
+        self.timeline.observe(state, is_node_missing, now);
+        self.working.insert_all(self.timeline.period_of(ClusterState::Working, now));
         self.tidy(now);
     }
 
-    /// Records that some node is missing. It must precede the observation of that moment.
-    pub fn observe_missing_node(&mut self, now: TimestampMs) {
-        self.working_at.take_if(|at| now - *at > PAUSE_WITHOUT_SPARE_MAX_MS);
+    pub fn timeline(&self) -> &Timeline {
+        &self.timeline
     }
 
     /// Records that something has been failing since `from_ms`, and still does.
@@ -114,8 +101,9 @@ impl GapTracker {
         SharedPeriods { now_ms: now, working, failed_writes, delayed_pushes: self.delays.0.clone() }
     }
 
+    /// The history of a peer whose clock differs by much is ignored, because it would hide an outage.
     pub fn merge(&mut self, peer: &SharedPeriods, now: TimestampMs) {
-        if (peer.now_ms - now).abs() <= CLOCK_DIFFERENCE_MAX_MS {
+        if (peer.now_ms - now).abs() <= DETECTION_MS {
             self.working.insert_all(peer.working.iter().map(|period| TimeRange::new(period.from_ms, period.to_ms)));
             peer.failed_writes.iter().for_each(|period| self.add_failure(Cause::FailedWrites, *period));
             peer.delayed_pushes.iter().for_each(|delay| self.delays.record(delay.clone(), now));
@@ -154,18 +142,15 @@ impl GapTracker {
         lasting.map(stable).chain(going_on.map(|gap| Gap { to_ms: gap.from_ms, is_open: true, ..gap })).collect()
     }
 
-    fn is_working(&self, now: TimestampMs) -> bool {
-        self.working_at.is_some_and(|at| now - at <= PAUSE_MAX_MS)
-    }
-
     fn outages(&self, now: TimestampMs) -> Vec<Outage> {
         let known_from = self.working.first().map_or(now, |period| period.start_ms);
         // The newest sample is older than a quick restart, so a short distance shows nothing.
         let before = self.stored_until.filter(|at| known_from - at >= LASTING_MS).map(|at| (at, known_from));
         let between = self.working.windows(2).map(|pair| (pair[0].end_ms, pair[1].start_ms));
-        let between = between.filter(|(from_ms, to_ms)| to_ms - from_ms >= HOLE_MIN_MS);
-        let has_ended =
-            |last: &&TimeRange| !self.is_working(now) && (self.has_worked || now - last.end_ms > ONGOING_MS);
+        let between = between.filter(|(from_ms, to_ms)| to_ms - from_ms >= SILENCE_MS);
+        // Until this node has seen the cluster work, it takes the word of its peers.
+        let is_known = |last: &TimeRange| self.timeline.has_worked_before(now) || now - last.end_ms > ONGOING_MS;
+        let has_ended = |last: &&TimeRange| self.timeline.led_for_ms(now).is_none() && is_known(last);
         let after = self.working.last().filter(has_ended).map(|last| (last.end_ms.min(now), now));
 
         let mut outages: Vec<Outage> = Vec::new();
@@ -191,7 +176,7 @@ impl GapTracker {
 
     /// Drops what is old. Times in the future are from before the clock was set back.
     fn tidy(&mut self, now: TimestampMs) {
-        self.failures.retain(|gap| (-CLOCK_DIFFERENCE_MAX_MS..=KEPT_MS).contains(&(now - gap.to_ms)));
+        self.failures.retain(|gap| (-DETECTION_MS..=KEPT_MS).contains(&(now - gap.to_ms)));
         self.delays.tidy(now);
 
         let until_now = self.working.iter().map(|it| TimeRange::new(it.start_ms, it.end_ms.min(now)));

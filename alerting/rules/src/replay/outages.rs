@@ -9,7 +9,7 @@ use super::gaps::{Gap, GapKind, slots_lacking};
 use super::history::{History, ReplayError, Steps, selector_text};
 use super::output::Overlay;
 use super::plan::Plan;
-use crate::gap::{CATCH_UP_MS, ONSET_MS};
+use crate::gap::times::{CATCH_UP_MS, DETECTION_MS};
 
 /// A series that has had no two samples in this time before an outage has ended by itself.
 const ACTIVE_MS: i64 = 600_000;
@@ -59,8 +59,8 @@ impl OutageHoles {
 /// Returns whether a series has samples before and after an outage, and none where its interval lets one expect them.
 async fn has_hole(history: &dyn History, selector: &str, outage: TimeRange) -> Result<bool, ReplayError> {
     // The bounds of an outage are only known roughly.
-    let end_ms = outage.end_ms - ONSET_MS;
-    let length_ms = end_ms - (outage.start_ms + ONSET_MS);
+    let end_ms = outage.end_ms - DETECTION_MS;
+    let length_ms = end_ms - (outage.start_ms + DETECTION_MS);
     if length_ms <= 0 {
         return Ok(false);
     }

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use pharos_emergency::{ClusterView, Exchange, Peers, Report};
 use pharos_model::{Clock, NodeId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peer_request;
 use pharos_replica::peers::{Handlers, client};
+use pharos_rules::gap::GapTracker;
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of a report. It is that of a batch of messages between Alertmanagers, which has the same alerts.
@@ -23,8 +25,13 @@ peer_request!(ReportRequest: Download(Emergency) -> Report);
 #[derive(Debug)]
 struct StorageNodes(Arc<LocalPartitions>);
 
-pub(crate) fn open_exchange(local: Arc<LocalPartitions>, clock: Arc<dyn Clock>, handlers: &Handlers) -> Arc<Exchange> {
-    let exchange = Arc::new(Exchange::new(Box::new(StorageNodes(local)), clock));
+pub(crate) fn open_exchange(
+    local: Arc<LocalPartitions>,
+    clock: Arc<dyn Clock>,
+    gaps: Arc<Mutex<GapTracker>>,
+    handlers: &Handlers,
+) -> Arc<Exchange> {
+    let exchange = Arc::new(Exchange::new(Box::new(StorageNodes(local)), clock, gaps));
     handlers.serve_download(&exchange, |exchange, ReportRequest { known_version }| async move {
         Ok(exchange.report(known_version))
     });

@@ -1,15 +1,15 @@
 //! Keeps this node's [history of gaps](GapTracker), and the file with which it survives a restart of all nodes. Format:
 //! `docs/format/gaps.md`.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use pharos_fs::{FileSystem, read_all, replace};
 use pharos_ingest::receive::{DelaysByTenant, PushDelay};
-use pharos_model::{Layout, TenantId, TimestampMs};
+use pharos_model::{Layout, PartitionId, TenantId, TimestampMs};
 use pharos_replica::off_thread;
 use pharos_rules::gap::{Cause, Delay, Gap, GapTracker, StarvedTarget};
 use serde::{Deserialize, Serialize};
@@ -28,9 +28,9 @@ struct File {
 
 #[derive(Debug)]
 pub(crate) struct Gaps {
-    pub(super) tracker: Mutex<GapTracker>,
-    /// Whether partitions have no leader, although their replicas have long been in contact.
-    pub(super) are_leaders_overdue: AtomicBool,
+    pub(crate) tracker: Arc<Mutex<GapTracker>>,
+    /// The partitions that have no leader, although their replicas have long been in contact.
+    pub(super) overdue_partitions: Mutex<BTreeSet<PartitionId>>,
     /// What was last written to the file.
     saved: Mutex<Vec<Gap>>,
     files: Arc<dyn FileSystem>,
@@ -47,8 +47,8 @@ impl Gaps {
             }
             Vec::new()
         });
-        let tracker = Mutex::new(GapTracker::restored(saved.clone(), newest_sample));
-        Self { tracker, are_leaders_overdue: AtomicBool::new(false), saved: Mutex::new(saved), files, path }
+        let tracker = Arc::new(Mutex::new(GapTracker::restored(saved.clone(), newest_sample)));
+        Self { tracker, overdue_partitions: Mutex::default(), saved: Mutex::new(saved), files, path }
     }
 
     pub(crate) fn is_in_outage(&self, now: TimestampMs) -> bool {
@@ -110,9 +110,7 @@ impl Node {
         let Some(outage) = gaps.iter_mut().find(is_newest_outage) else { return gaps };
         // The history is up to one check behind, and a rule may run in the instant in which the quorum returns.
         let mut down: Vec<_> = self.local.locator.reachability().partitions_without_quorum().map(|it| it.0).collect();
-        if self.gaps.are_leaders_overdue.load(Ordering::Relaxed) {
-            down.extend(self.emergency.partitions_without_leader());
-        }
+        down.extend(self.gaps.overdue_partitions.lock().iter().copied());
 
         outage.is_open |= !down.is_empty();
         if !down.is_empty() {

@@ -2,7 +2,6 @@
 //! The first failure is announced before it is stored, and the health reports say when the failures have ended.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
@@ -11,6 +10,7 @@ use pharos_ingest::scrape::{ScrapeStatus, Starvation, StarvationListener, Target
 use pharos_model::TimestampMs;
 use pharos_replica::peers::client;
 use pharos_rules::gap::StarvedTarget;
+use pharos_rules::gap::times::{REPORT_MS, duration};
 
 use crate::Node;
 use crate::alerting::transport::AlertingRequest;
@@ -19,8 +19,6 @@ use crate::alerting::transport::AlertingRequest;
 const NAME_BYTES_MAX: usize = 32 << 10;
 /// What a target takes in a message besides its names.
 const TARGET_OVERHEAD_BYTES: usize = 96;
-/// A peer that takes longer learns of the targets from the next health report.
-const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the targets for a health report: first those that starve, and then those that have recovered.
 pub(super) fn targets(node: &Node, scrapes: &ScrapeStatus) -> Vec<StarvedTarget> {
@@ -71,7 +69,8 @@ impl StarvationAnnouncer {
         let request = AlertingRequest::Starved(targets);
         let mut calls = Vec::new();
         for peer in locator.reachability().peers {
-            calls.push(client::call(&**locator.peers(), peer, &request, ANNOUNCEMENT_TIMEOUT));
+            // A peer that is too slow learns of the targets from the next health report.
+            calls.push(client::call(&**locator.peers(), peer, &request, duration(REPORT_MS)));
         }
         join_all(calls).await;
     }

@@ -6,13 +6,12 @@ use std::time::Duration;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
 use pharos_model::{Layout, Periods, TenantId, TimeRange};
+use pharos_rules::gap::times::RELAPSE_MS;
 use tracing::debug;
 
 use crate::App;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
-/// By this time after the end of a gap, no relapse can extend it, and peers have told whether they worked meanwhile.
-const SETTLED_MS: i64 = 60_000;
 
 /// Returns all outages, including those that are not recorded yet.
 pub fn known(app: &App) -> Periods {
@@ -40,7 +39,9 @@ async fn run(app: Arc<App>) {
         }
 
         for outage in recent(&app) {
-            let is_new = outage.end_ms + SETTLED_MS <= app.clock.now_ms() && app.node.meta().outages().insert(outage);
+            // By then, no relapse can extend the gap, and peers have told whether they worked meanwhile.
+            let is_new =
+                outage.end_ms + 2 * RELAPSE_MS <= app.clock.now_ms() && app.node.meta().outages().insert(outage);
             if is_new && let Err(error) = app.node.meta().record_outage(outage).await {
                 debug!(error = with_causes(&error), "cannot record an outage, retrying");
             }

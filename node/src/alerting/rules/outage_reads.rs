@@ -1,19 +1,16 @@
 //! How the rules of an emergency evaluation read: from the best reachable replicas, and from a temporary head.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use pharos_model::Layout;
 use pharos_query::source::SeriesOverlay;
 use pharos_replica::outage::{HeadAccess, Outage};
+use pharos_rules::gap::times::{TICK_MS, duration};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::Node;
-
-/// For how long the reads of a tenant share one choice of replicas.
-const SURVEY_VALIDITY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct OutageReads {
@@ -51,7 +48,7 @@ impl OutageReads {
     pub(super) async fn survey(&self, node: &Node) -> Result<Arc<Outage>, String> {
         let mut last = self.last_survey.lock().await;
         let outage = match &*last {
-            Some((outage, at)) if at.elapsed() < SURVEY_VALIDITY => outage.clone(),
+            Some((outage, at)) if at.elapsed() < duration(TICK_MS) => outage.clone(),
             _ => last.insert((Box::pin(node.survey_outage()).await, Instant::now())).0.clone(),
         };
         match self.layout.partitions().find(|partition| outage.head(*partition) == HeadAccess::Unreachable) {

@@ -4,8 +4,12 @@ use super::*;
 
 /// Returns the tracker of a node that runs in the seconds `running`, and sees the cluster work if `works` says so.
 fn observed(mut tracker: GapTracker, running: Range<i64>, works: impl Fn(i64) -> bool) -> GapTracker {
-    running.for_each(|second| tracker.observe(works(second), second * 1000));
+    running.for_each(|second| tracker.observe(state(works(second)), false, second * 1000));
     tracker
+}
+
+fn state(works: bool) -> ClusterState {
+    if works { ClusterState::Working } else { ClusterState::NoQuorum }
 }
 
 fn started_with_samples_until(second: i64) -> GapTracker {
@@ -34,7 +38,7 @@ fn a_node_that_was_down_or_cut_off_has_no_gap_if_a_peer_saw_the_cluster_work() {
 fn a_rolling_restart_holds_nothing_even_for_a_moment() {
     let mut restarted = started_with_samples_until(100);
     for second in [300, 302, 304] {
-        restarted.observe(second > 300, second * 1000);
+        restarted.observe(state(second > 300), false, second * 1000);
         let peer = observed(GapTracker::default(), 0..second - 1, |_| true);
         restarted.merge(&peer.shared((second - 2) * 1000), second * 1000);
         assert_eq!(restarted.gaps(second * 1000, false), [], "{second}");
@@ -65,7 +69,7 @@ fn a_moment_of_contact_ends_an_outage_neither_for_the_survivor_nor_for_a_new_pro
     let mut survivor = observed(GapTracker::default(), 0..150, works);
     for second in 150..340 {
         let now = second * 1000;
-        survivor.observe(works(second), now);
+        survivor.observe(state(works(second)), false, now);
         let mut started = started_with_samples_until(100);
         started.merge(&survivor.shared(now), now);
         assert_eq!([survivor.is_in_outage(now), started.is_in_outage(now)], [second < 330; 2], "{second}");
@@ -111,10 +115,7 @@ fn short_pauses_are_an_outage_only_while_another_node_is_missing() {
     for (is_node_missing, expected) in [(false, vec![]), (true, vec![(99, 190)])] {
         let mut tracker = GapTracker::default();
         for second in (0..200).filter(|second| *second < 100 || second % 20 >= 10) {
-            if is_node_missing {
-                tracker.observe_missing_node(second * 1000);
-            }
-            tracker.observe(true, second * 1000);
+            tracker.observe(ClusterState::Working, is_node_missing, second * 1000);
         }
         assert_eq!(lasting(&tracker, 199), expected);
     }

@@ -66,26 +66,28 @@ impl Starvations {
         }
     }
 
-    /// Returns the open starvations that their nodes no longer report. A peer that has restarted would not know them.
+    /// Returns the starvations that their nodes no longer report. A peer that has restarted would not know them, and those that
+    /// have ended still bound the hold of later ones.
     pub fn orphaned(&self, now: TimestampMs) -> Vec<StarvedTarget> {
         let mut targets = Vec::new();
         for ((target, since_ms), starvation) in &self.all {
-            if starvation.is_open(now) && now - starvation.to_ms > ONGOING_MS {
+            if now - starvation.to_ms > ONGOING_MS {
                 let (tenant, job, instance) = target.clone();
                 let heard_ms = Some(starvation.to_ms);
-                targets.push(StarvedTarget { tenant, job, instance, since_ms: *since_ms, until_ms: None, heard_ms });
+                let until_ms = heard_ms.filter(|_| !starvation.is_open(now));
+                targets.push(StarvedTarget { tenant, job, instance, since_ms: *since_ms, until_ms, heard_ms });
             }
         }
         targets
     }
 
-    /// Takes the gaps that were open when this node stopped, which was after it had stored `newest_sample`.
+    /// Takes the saved gaps. Those that were open lasted until this node stopped, which was after it had stored `newest_sample`.
     pub(super) fn restored(saved: &[Gap], newest_sample: Option<TimestampMs>) -> Self {
         let mut all = BTreeMap::new();
         for gap in saved {
             let Cause::FailedScrapes { tenant, job, instance } = gap.cause.clone() else { continue };
-            let to_ms = gap.from_ms.max(newest_sample.unwrap_or(gap.from_ms));
-            all.insert(((tenant, job, instance), gap.from_ms), Starvation { to_ms, has_ended: false });
+            let to_ms = newest_sample.filter(|_| gap.is_open).map_or(gap.to_ms, |at| at.max(gap.to_ms));
+            all.insert(((tenant, job, instance), gap.from_ms), Starvation { to_ms, has_ended: !gap.is_open });
         }
         Self { all }
     }
@@ -177,6 +179,15 @@ mod tests {
         restarted.record(&witness.orphaned(150_000), 150_000);
         witness.record(&restarted.orphaned(200_000), 200_000);
         assert_eq!([gaps(&restarted, 200), gaps(&witness, 200)], [[(100, 110, true)]; 2]);
+    }
+
+    #[test]
+    fn no_restart_forgets_a_starvation_that_has_ended() {
+        let witness = reported(&[(101, 100, None), (160, 100, Some(160))]);
+        let mut told = Starvations::default();
+        told.record(&witness.orphaned(400_000), 400_000);
+        let restored = Starvations::restored(&Vec::from_iter(witness.gaps(400_000)), Some(400_000));
+        assert_eq!([gaps(&told, 400), gaps(&restored, 400)], [[(100, 160, false)]; 2]);
     }
 
     #[test]

@@ -136,10 +136,13 @@ impl GapTracker {
             ..RELAPSE_MS => Gap { to_ms: gap.from_ms, is_open: true, last_onset_ms: None, ..gap },
             _ => gap,
         };
-        let starving = self.starvations.gaps(now).filter(|gap| gap.is_open);
-        let delay = |it: &Delay| Gap::closed(Cause::DelayedPushes { tenant: it.tenant.clone() }, it.from_ms, it.to_ms);
-        let going_on = starving.chain(self.delays.recent(now).map(delay));
-        lasting.map(stable).chain(going_on.map(|gap| Gap { to_ms: gap.from_ms, is_open: true, ..gap })).collect()
+        let delay = |it: &Delay| {
+            let cause = Cause::DelayedPushes { tenant: it.tenant.clone() };
+            Gap { is_open: true, ..Gap::closed(cause, it.from_ms, it.to_ms) }
+        };
+        let others = self.starvations.gaps(now).chain(self.delays.recent(now).map(delay));
+        let without_end = |gap: Gap| if gap.is_open { Gap { to_ms: gap.from_ms, ..gap } } else { gap };
+        lasting.map(stable).chain(others.map(without_end)).collect()
     }
 
     fn outages(&self, now: TimestampMs) -> Vec<Outage> {

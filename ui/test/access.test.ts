@@ -14,6 +14,12 @@ test("a remembered tenant is used only if the identity may read it", () => {
   assert.equal(initialTenant(reader("*"), ""), "anonymous");
 });
 
+test("a pattern covers the tenants that it matches, but not anonymous", () => {
+  const identity: Identity = { name: "r", grants: [{ role: "read", tenant: "a*s", pattern: true }] };
+  assert.deepEqual(["apps", "as|apps", "a", "anonymous", ""].map((tenant) => initialTenant(identity, tenant)), ["apps", "as|apps", "", "", ""]);
+  assert.equal(initialTenant(reader("a*s"), "apps"), "a*s");
+});
+
 test("a page is available only if the node would serve its requests", () => {
   const check = (identity: Identity | null, tenant: string, mimirApi = true) => NEEDS.map((need) => obstacle({ identity, tenant, mimirApi }, need) ?? "ok").join();
   assert.equal(check(null, "a", false), "ok,ok,ok,ok,ok");

@@ -4,9 +4,11 @@ export type Role = "read" | "write" | "admin" | "operator";
 
 export interface Identity {
   name: string;
-  /** A restricted grant has enforced matchers. */
-  grants: { role: Role; tenant: string; restricted?: boolean }[];
+  grants: Grant[];
 }
+
+/** A restricted grant has enforced matchers. With `pattern`, the one `*` in `tenant` stands for any text. */
+interface Grant { role: Role; tenant: string; restricted?: boolean; pattern?: boolean }
 
 export interface Session {
   /** Null unless the node enforces auth.yml. */
@@ -25,9 +27,15 @@ export const ALL_TENANTS = "*";
 
 export const tenantsOf = (tenant: string) => (tenant || ANONYMOUS).split("|");
 
+function covers({ tenant, pattern }: Grant, id: string): boolean {
+  if (!pattern) return tenant === id || tenant === ALL_TENANTS;
+  const [prefix = "", suffix = ""] = tenant.split("*");
+  return id !== ANONYMOUS && id.startsWith(prefix) && id.slice(prefix.length).endsWith(suffix);
+}
+
 /** Returns whether the session has the role in all of its selected tenants. */
 export function hasRole({ identity, tenant }: Pick<Session, "identity" | "tenant">, role: Role): boolean {
-  return !identity || tenantsOf(tenant).every((one) => identity.grants.some((grant) => grant.role === role && [one, ALL_TENANTS].includes(grant.tenant)));
+  return !identity || tenantsOf(tenant).every((one) => identity.grants.some((grant) => grant.role === role && covers(grant, one)));
 }
 
 /** Returns whether the session may read only some series of a selected tenant. */
@@ -36,12 +44,14 @@ export function isRestricted({ identity, tenant }: Session): boolean {
   return hasRole({ identity, tenant }, "read") && !hasRole({ identity: whole, tenant }, "read");
 }
 
-export const readableTenants = ({ grants }: Identity) => [...new Set(grants.filter(({ role }) => role === "read").map(({ tenant }) => tenant))];
+/** Returns the tenants that the identity may read, with `*` for those that a user has to type in. */
+export const readableTenants = ({ grants }: Identity) =>
+  [...new Set(grants.filter(({ role }) => role === "read").map(({ tenant, pattern }) => (pattern ? ALL_TENANTS : tenant)))];
 
 /** Returns the remembered tenant if the identity may read it, and otherwise one that it may read. */
 export function initialTenant(identity: Identity | null, remembered: string): string {
   if (!identity) return remembered;
-  return [remembered || ANONYMOUS, ANONYMOUS, ...readableTenants(identity)].find((tenant) => hasRole({ identity, tenant }, "read")) ?? "";
+  return [remembered || ANONYMOUS, ANONYMOUS, ...readableTenants(identity).filter((tenant) => tenant !== ALL_TENANTS)].find((tenant) => hasRole({ identity, tenant }, "read")) ?? "";
 }
 
 /** Parses a tenant ID, or several that are separated by `|`. Throws an error that quotes an invalid ID. */

@@ -102,7 +102,8 @@ fn a_token_selects_its_tenant_and_ends_with_the_next_version() {
     assert_eq!(of_two.get(&node, names).0, 400);
     let of = |tenant| of_two.send(&node, &format!("GET {names}"), &[("x-scope-orgid", tenant)], b"");
     assert!(of("a").1.contains("of_a"));
-    assert_eq!(of("b"), (200, r#"{"status":"success","data":[]}"#.to_owned()));
+    let (status, body) = of("b");
+    assert!(status == 200 && body.contains(r#""data":[]"#) && body.contains("does not exist"), "{status} {body}");
     let repeated = [("x-scope-orgid", ""), ("x-scope-orgid", "b")];
     assert_eq!(reader.send(&node, &format!("GET {names}"), &repeated, b"").0, 400);
 

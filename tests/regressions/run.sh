@@ -41,6 +41,7 @@ done
 ignore_without prometheus tests/regressions/test_usage.py::test_senders_see_no_failure_if_everything_is_dropped
 ignore_without prometheus tests/regressions/test_views.py::test_two_clusters_and_a_prometheus_agree_with_their_union
 ignore_without prometheus tests/regressions/test_estimates.py
+ignore_without prometheus tests/regressions/test_tenant_labels.py::test_a_real_pair_feeds_forty_tenants_across_a_failover_and_the_death_of_a_node
 ignore_without prometheus tests/regressions/test_expired_input.py::test_an_alert_fires_on_an_estimate_while_sql_and_remote_read_stay_raw
 ignore_without promtool tests/regressions/test_import.py
 for program in curl prometheus prometheus-alertmanager promtool; do

@@ -6,7 +6,7 @@ use regex::Regex;
 use serde_json::json;
 
 use super::{ADMIN_API, Token, document};
-use crate::harness::{Node, eventually, now_ms, send};
+use crate::harness::{Node, WRITE_HEADERS, eventually, now_ms, send, write_request};
 use crate::mimir::{MIMIR_API, Tenant, set_limits};
 
 const MANUAL: &str = include_str!("../../../docs/manual/http-api.md");
@@ -207,4 +207,49 @@ fn a_grant_with_matchers_or_several_tenants_reaches_only_the_routes_that_apply_t
         assert_eq!(routes, matching(&[PUBLIC, ANY_IDENTITY, SCOPED]), "{tenants}");
         assert!(!text.contains("marker_of") && text.contains(PERMITTED) != tenants.is_empty(), "{text}");
     }
+}
+
+#[test]
+fn a_pattern_and_a_label_reach_only_the_tenants_of_their_grants() {
+    const BY_LABEL: &str = "marker_by_label";
+    let folder = tempfile::tempdir().unwrap();
+    let node = start(folder.path());
+    let [operator, writer_b, reader_b, sender, by_pattern, restricted] = [(); 6].map(|()| Token::new());
+    // The pattern `a*` looks as if it covered `anonymous`.
+    let mut splitting = sender.with_grants(&json!([{"roles": ["write"], "tenant_patterns": ["a*"]}]));
+    splitting["tenant_label"] = "team".into();
+    splitting["fallback_tenant"] = "a-rest".into();
+    let identities = [
+        operator.with_role("operator", &[]),
+        writer_b.with_role("write", &["b"]),
+        reader_b.with_role("read", &["b", "anonymous"]),
+        splitting,
+        by_pattern.with_grants(&json!([{"roles": ["read"], "tenant_patterns": ["a*"]}])),
+        restricted.with_grants(&json!([{"roles": ["read"], "tenant_patterns": ["a*"], "matchers": BY_LABEL}])),
+    ];
+    assert_eq!(operator.push(&node, 0, &document(&identities)).0, 200);
+    assert_eq!(writer_b.write(&node, OF_B), 204);
+    for team in ["a", "b", "anonymous"] {
+        let body = write_request(&[(&[("__name__", BY_LABEL), ("team", team)], &[(now_ms(), 1.0)])]);
+        assert_eq!(sender.send(&node, "POST /api/v1/write", &WRITE_HEADERS, &body).0, 204);
+    }
+    let served_to =
+        |token: &Token, tenants: &str| served(|line| token.send(&node, line, &[("x-scope-orgid", tenants)], b""));
+
+    let (routes, text) = served_to(&by_pattern, "a");
+    assert_eq!(routes, matching(&[PUBLIC, ANY_IDENTITY, READ]));
+    assert!(text.contains(OF_A) && text.contains(BY_LABEL), "{text}");
+    assert!(!text.contains(OF_B) && !text.contains(OF_ANONYMOUS), "{text}");
+    let (routes, text) = served_to(&restricted, "a");
+    assert_eq!(routes, matching(&[PUBLIC, ANY_IDENTITY, SCOPED]));
+    assert!(!text.contains("marker_of") && text.contains(BY_LABEL), "{text}");
+    assert_eq!(served_to(&sender, "").0, matching(&[PUBLIC, ANY_IDENTITY, WRITE]));
+
+    for (token, tenants) in [(&by_pattern, "a|b"), (&by_pattern, "anonymous"), (&restricted, "b"), (&sender, "b")] {
+        let (routes, text) = served_to(token, tenants);
+        assert_eq!(routes, matching(&[PUBLIC, ANY_IDENTITY]), "{tenants}");
+        assert!(!text.contains("marker_of") && !text.contains(BY_LABEL), "{text}");
+    }
+    let (_, text) = served_to(&reader_b, "anonymous|b");
+    assert!(text.contains(OF_B) && !text.contains(BY_LABEL), "{text}");
 }

@@ -193,6 +193,10 @@ def test_a_read_of_a_tenant_that_never_existed_says_so(teams):
     assert 'tenant "team-typo" does not exist' in info
     assert "infos" not in teams.get("team-here", "query", "grafana", query="absent_metric")[1]
 
+    for path in ("/federate?match[]=present", "/api/v1/sql?query=SELECT+1"):
+        status, headers, _ = teams.nodes[1].exchange("GET", path, b"", teams.headers("grafana", "team-typo"))
+        assert status == 200 and "does not exist" in headers["x-pharos-warnings"], path
+
 
 def samples_by_series(result):
     return {json.dumps({**it["metric"], "cluster": "eu"}, sort_keys=True): [tuple(sample) for sample in it["values"]] for it in result}

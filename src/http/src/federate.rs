@@ -20,7 +20,7 @@ use super::error::ApiError;
 use super::guarded_body::until_sent;
 use super::params::Params;
 use super::patterns::parse_params;
-use super::read_scope::{Scope, lookback_warnings};
+use super::read_scope::{Scope, about_missing_tenants, lookback_warnings};
 use crate::warning_header::warning_headers;
 pub(crate) use protobuf::is_preferred as prefers_protobuf;
 
@@ -70,7 +70,8 @@ async fn exposed(
 
     let mut warnings = lookback_warnings(&scope, &matcher_sets, range.start_ms);
     warnings.extend(app.observe_read(&scope, Reader::Federation, &matcher_sets));
-    response.headers_mut().extend(warning_headers(&warnings));
+    let notes = about_missing_tenants(app, &scope).await;
+    response.headers_mut().extend(warning_headers(&warnings, &notes));
     Ok(until_sent(response, memory))
 }
 

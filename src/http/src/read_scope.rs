@@ -2,7 +2,8 @@
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
-use pharos_model::{Matcher, ReadScope, TimestampMs};
+use pharos_model::{Matcher, ReadScope, TenantId, TimestampMs};
+use pharos_node::App;
 use pharos_node::usage::without_usage_series;
 use pharos_query::view::Views;
 use pharos_query::warning::{Warning, about_lookback};
@@ -50,4 +51,20 @@ impl FromRequestParts<HttpState> for ScopeOrView {
 pub(crate) fn lookback_warnings(scope: &ReadScope, selectors: &[Vec<Matcher>], start_ms: TimestampMs) -> Vec<Warning> {
     let everything = selectors.is_empty().then_some(&[][..]);
     about_lookback(scope, selectors.iter().map(Vec::as_slice).chain(everything).map(|matchers| (matchers, start_ms)))
+}
+
+/// Returns a sentence for each tenant of a read that does not exist. The scope must not be that of a view.
+pub(crate) async fn about_missing_tenants(app: &App, scope: &ReadScope) -> Vec<String> {
+    let mut named: Vec<TenantId> = scope.tenants().iter().map(|part| part.tenant.clone()).collect();
+    named.retain(|tenant| *tenant != TenantId::anonymous());
+    app.node.missing_tenants(named).await.iter().map(about_missing).collect()
+}
+
+fn about_missing(tenant: &TenantId) -> String {
+    let advice = if tenant.as_str().contains('*') {
+        "X-Scope-OrgID takes no patterns, but a view with tenant_patterns does"
+    } else {
+        "the X-Scope-OrgID header selects the tenant, and its first sample creates it"
+    };
+    format!("tenant \"{tenant}\" does not exist: {advice}")
 }

@@ -28,7 +28,7 @@ use super::body::BodyError;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
 use super::patterns;
-use super::read_scope::Scope;
+use super::read_scope::{Scope, about_missing_tenants};
 use super::warning_header::warning_headers;
 use crate::HttpState;
 use request::{BODY_BYTES_MAX, BODY_LIMITS, Request, RequestError, ResponseType, Selection};
@@ -99,10 +99,11 @@ async fn respond(
         patterns::parse(app, move || Request::read(&bytes, &labels).map_err(Rejection::Request)).await?;
 
     let read_path = headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default();
+    let notes = about_missing_tenants(app, &scope).await;
     let selectors = request.queries.iter().map(|query| (&query.matchers[..], query.range.start_ms));
     let mut warnings = about_lookback(&scope, selectors);
     warnings.extend(app.observe_read(&scope, Reader::RemoteRead, request.queries.iter().map(|query| &query.matchers)));
-    let warnings = warning_headers(&warnings);
+    let warnings = warning_headers(&warnings, &notes);
 
     let mut outcomes = Vec::with_capacity(request.queries.len());
     for selection in request.queries {

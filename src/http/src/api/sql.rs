@@ -18,7 +18,7 @@ use super::query::{options, resolution};
 use crate::abort::abort_after;
 use crate::error::ApiError;
 use crate::params::Params;
-use crate::read_scope::{Scope, lookback_warnings};
+use crate::read_scope::{Scope, about_missing_tenants, lookback_warnings};
 use crate::request_origin::RequestOrigin;
 use crate::warning_header::{WARNINGS_HEADER, warning_headers};
 use crate::{HttpState, flight_login};
@@ -49,23 +49,29 @@ pub(crate) async fn run(
         QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options(&params, &headers)?.0 };
     let rows_max = params.limit()?.unwrap_or(usize::MAX);
 
+    let notes = about_missing_tenants(&app, &scope).await;
     let started = SqlCaller { app, scope, range, options }.export(text.to_owned(), rows_max, format);
     let (start, output) = started.await.map_err(|error| match error {
         QueryError::Parse(reason) => ApiError::bad_data(reason),
         other => other.into(),
     })?;
-    Ok(respond(start, output, format).await?)
+    Ok(respond(start, output, format, notes).await?)
 }
 
-async fn respond(mut start: Vec<u8>, mut output: Output, format: Format) -> Result<Response, QueryError> {
+async fn respond(
+    mut start: Vec<u8>,
+    mut output: Output,
+    format: Format,
+    notes: Vec<String>,
+) -> Result<Response, QueryError> {
     let content_type = [(header::CONTENT_TYPE, format.content_type())];
     while start.len() < BUFFERED_BYTES {
         match output.next().await? {
             Some(bytes) => start.extend_from_slice(&bytes),
-            None => return Ok((content_type, warning_headers(output.warnings()), start).into_response()),
+            None => return Ok((content_type, warning_headers(output.warnings(), &notes), start).into_response()),
         }
     }
-    let headers = warning_headers(output.warnings());
+    let headers = warning_headers(output.warnings(), &notes);
     let frames = stream::iter([Ok(Frame::data(Bytes::from(start)))]).chain(rest(output, format));
     let trailer = [(header::TRAILER, WARNINGS_HEADER)];
     Ok((content_type, headers, trailer, Body::new(StreamBody::new(frames))).into_response())
@@ -80,7 +86,7 @@ fn rest(output: Output, format: Format) -> impl Stream<Item = Result<Frame<Bytes
                 return Ok(Some((Frame::data(bytes), Some(output))));
             }
         }
-        let warnings = warning_headers(output.warnings());
+        let warnings = warning_headers(output.warnings(), &[]);
         Ok::<_, QueryError>((!warnings.is_empty()).then(|| (Frame::trailers(warnings), None)))
     });
     frames.flat_map(move |frame| match frame {
@@ -109,8 +115,9 @@ pub(crate) async fn flight(
 
     let resolution = resolution(&state.app, &Params::default())?;
     let options = QueryOptions { origin: Some(origin), resolution, ..QueryOptions::default() };
+    let notes = about_missing_tenants(&state.app, &scope).await;
     // The headers are sent before the scans are known, so they do not depend on the statement.
-    let warnings = warning_headers(&lookback_warnings(&scope, &[], TimeRange::ALL.start_ms));
+    let warnings = warning_headers(&lookback_warnings(&scope, &[], TimeRange::ALL.start_ms), &notes);
     let caller = SqlCaller { app: Arc::clone(&state.app), scope, range: TimeRange::ALL, options };
     let start: StartSql = Box::new(move |text, rows_max| caller.clone().start(text, rows_max));
 

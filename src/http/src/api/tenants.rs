@@ -5,6 +5,8 @@ use pharos_model::{ReadScope, TenantId};
 use pharos_node::App;
 use pharos_query::{QueryOutcome, Value};
 
+use crate::read_scope::about_missing_tenants;
+
 pub(crate) async fn annotated(app: &App, scope: &ReadScope, mut outcome: QueryOutcome) -> QueryOutcome {
     let is_empty = match &outcome.value {
         Value::Vector(elements) => elements.is_empty(),
@@ -22,25 +24,14 @@ pub(crate) async fn tenant_annotations(app: &App, scope: &ReadScope, is_empty: b
         return Vec::new();
     }
 
-    let named = scope.tenants().iter().map(|part| part.tenant.clone());
-    let named: Vec<TenantId> = named.filter(|tenant| *tenant != TenantId::anonymous()).collect();
-    let missing = app.node.missing_tenants(named).await;
+    let missing = about_missing_tenants(app, scope).await;
     if !missing.is_empty() || scope.is_cross_tenant() {
-        return missing.iter().map(about_missing).collect();
+        return missing;
     }
 
     // This annotation reveals that other tenants exist.
     let is_idle = !app.auth.state().is_enforced() && !app.node.has_series(first) && app.node.has_any_series();
     is_idle.then(|| about_idle(first)).into_iter().collect()
-}
-
-fn about_missing(tenant: &TenantId) -> String {
-    let advice = if tenant.as_str().contains('*') {
-        "X-Scope-OrgID takes no patterns, but a view with tenant_patterns does"
-    } else {
-        "the X-Scope-OrgID header selects the tenant, and its first sample creates it"
-    };
-    format!("tenant \"{tenant}\" does not exist: {advice}")
 }
 
 fn about_idle(tenant: &TenantId) -> String {

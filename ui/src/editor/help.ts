@@ -10,7 +10,7 @@ export const about = (name: string): string | undefined => TERMS.get(name);
 
 export const help = (names: Names) => hoverTooltip(async (view, position) => {
   const line = view.state.doc.lineAt(position);
-  const word = [...line.text.matchAll(/[a-zA-Z_:][\w:]*/g)]
+  const word = [...line.text.matchAll(/[\p{L}_:][\p{L}\p{N}_:.]*/gu)]
     .find((found) => line.from + found.index <= position && position <= line.from + found.index + found[0].length);
   if (!word) return null;
   const text = about(word[0]) ?? await names.metricHelp(word[0]);

@@ -23,7 +23,7 @@ async function columnsOf(table: string, names: Pick<Names, "labelNames">): Promi
 }
 
 export const sqlCompletion = (names: Pick<Names, "metricNames" | "labelNames">) => async (context: CompletionContext): Promise<CompletionResult | null> => {
-  const { from = context.pos, text = "" } = context.matchBefore(/[a-zA-Z_][\w:]*/) ?? {};
+  const { from = context.pos, text = "" } = context.matchBefore(/(?<=\b(?:from|join|describe)\s+)[a-z_][\w:.]*/i) ?? context.matchBefore(/[a-zA-Z_][\w:]*/) ?? {};
   const statement = context.state.doc.toString();
   const before = statement.slice(0, from);
   if (/['"]|--/.test(before.replaceAll(/'[^']*'|"[^"]*"|--.*\n/g, ""))) return null;

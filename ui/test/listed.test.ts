@@ -15,7 +15,7 @@ const rule = (state: AlertState, labels: Labels): Rule =>
 const groupOf = (...rules: Rule[]): Group[] => [{ ...EVALUATED, name: "g", file: "f", interval: 1, rules }];
 const received = (labels: Labels, silencedBy: string[] = []): Received =>
   ({ labels, annotations: {}, startsAt: AT, receivers: [{ name: "pager" }], status: { silencedBy, inhibitedBy: [] } });
-const integration = (given: Partial<Integration>): Integration => ({ receiver: "pager", integration: "webhook[0]", state: "idle", told: [], ...given });
+const integration = (given: Partial<Integration>): Integration => ({ receiver: "pager", integration: "webhook[0]", told: [], ...given });
 const alertGroup = (labels: Labels, receivers: Integration[], quietBy: string[] = []): AlertGroup => ({ key: "", labels, quietBy, receivers, muted: [] });
 
 test("each alert is listed once, by state and severity, whether a rule or a client sent it", () => {
@@ -37,19 +37,21 @@ test("a silence of one alert does not mute another that has fewer labels", () =>
 test("an alert is delivered only to the integrations that were told of it", () => {
   const [old, recent] = [{ alertname: "Down", job: "a" }, { alertname: "Down", job: "b" }];
   const told = [{ labels: { job: "a", alertname: "Down" }, startsAt: AT }];
+  const others = [{ labels: recent, startsAt: AT }];
   const groups = [
-    alertGroup({ alertname: "Down" }, [integration({ told }), integration({ told, integration: "email[0]", lastError: "refused" })]),
+    alertGroup({ alertname: "Down" }, [integration({ told, waiting: others }), integration({ told, failed: others, integration: "email[0]", lastError: "refused" })]),
     alertGroup({ alertname: "Other" }, [integration({ lastError: "timeout" })]),
     alertGroup({}, [integration({ receiver: "chat" })]),
   ];
   const states = (labels: Labels) => routingOf(groups)(received(labels)).deliveries.map(({ state }) => state);
-  assert.deepEqual([states(old), states(recent)], [["delivered", "delivered"], ["waiting", "failed"]]);
+  assert.deepEqual([states(old), states(recent)], [["sent", "sent"], ["not yet sent", "failed"]]);
   assert.deepEqual(failingReceivers(groups).map(({ receiver }) => receiver), ["pager"]);
 });
 
 test("a time interval mutes an alert only if it mutes all of its groups", () => {
   const alerts = [{ ...received({ alertname: "Down" }), receivers: [{ name: "pager" }, { name: "chat" }] }];
-  const state = (ofChat: string[]) => listAlerts([], { alerts, groups: [alertGroup({}, [integration({})], ["night"]), alertGroup({}, [integration({ receiver: "chat" })], ofChat)] })[0]?.state;
+  const group = (receiver: string, quietBy: string[]) => alertGroup({}, [integration({ receiver, waiting: alerts })], quietBy);
+  const state = (ofChat: string[]) => listAlerts([], { alerts, groups: [group("pager", ["night"]), group("chat", ofChat)] })[0]?.state;
   assert.deepEqual([state(["night"]), state([])], ["muted", "firing"]);
 });
 

@@ -6,12 +6,11 @@ import { ExpressionLink } from "../parts/expression_link";
 import { Pill } from "../parts/pill";
 import { AlertGraph } from "./alert_graph";
 import { Annotations } from "./annotations";
+import { DELIVERY_TONES } from "./delivery";
 import type { Listed } from "./listed";
 import { matcherText } from "./matchers";
 import { RuleNotes } from "./rule_notes";
 import { waits } from "./waits";
-
-const TONES = { delivered: "good", waiting: "warn", failed: "bad" } as const;
 
 export function AlertDetails({ alert: { labels, annotations, since, state, source, received }, onFilter }: { alert: Listed; onFilter: (matcher: string) => void }) {
   return <div class="alert-details">
@@ -26,8 +25,8 @@ export function AlertDetails({ alert: { labels, annotations, since, state, sourc
       {source?.alert.keepFiringSince && `. The condition cleared ${ago(source.alert.keepFiringSince)}`}.{" "}
       <a href={`alert-history?${new URLSearchParams({ filter: selector(source?.alert.labels ?? labels) })}`}>History</a>
     </div>
-    {received?.deliveries.filter((one) => state !== "muted" || one.state === "delivered").map(({ receiver, integration, state: delivery, error }) => <div key={`${receiver} ${integration}`}>
-      <Pill tone={TONES[delivery]}>{delivery}</Pill> <b>{receiver}</b> <span class="soft">{integration}</span> {error && <span class="failed annotation">{error}</span>}
+    {received?.deliveries.filter((one) => state !== "muted" || one.state === "sent").map(({ receiver, integration, state: delivery, error }) => <div key={`${receiver} ${integration}`}>
+      <Pill tone={DELIVERY_TONES[delivery]}>{delivery}</Pill> <b>{receiver}</b> <span class="soft">{integration}</span> {error && <span class="failed annotation">{error}</span>}
     </div>)}
     {source && <>
       <div><ExpressionLink expr={source.rule.query} /> <span class="soft">{waits(source.rule)}, in the group {source.group.name} of {source.group.file}</span></div>

@@ -6,6 +6,7 @@ import { age } from "../lib/time";
 import { Pill } from "../parts/pill";
 import { AlertDetails } from "./alert_details";
 import { linkTarget } from "./annotations";
+import type { Delivery } from "./delivery";
 import { summaryOf, type Listed } from "./listed";
 import { AlertOverview, isCurrent } from "./overview";
 import { severityTone } from "./severity";
@@ -57,12 +58,13 @@ export function AlertRow({ alert, isLinked, isNamedAbove, onFilter }: Properties
 function DeliveryState({ alert: { state, received } }: { alert: Listed }) {
   const { alertmanager } = useContext(AlertOverview);
   if (state === "pending") return <span class="soft">pending</span>;
-  if (!received) return <span class="soft">{isCurrent(alertmanager) && alertmanager.data?.isConfigured ? "not sent yet" : "delivery unknown"}</span>;
-  const { status: { silencedBy: [silence], inhibitedBy }, deliveries } = received;
+  if (!received) return <span class="soft">{isCurrent(alertmanager) && alertmanager.data?.isConfigured ? "not yet sent" : "delivery unknown"}</span>;
+  const { status: { silencedBy: [silence], inhibitedBy }, deliveries, notifiesNobody } = received;
   if (silence) return <a href={`silences#${silence}`}>silenced</a>;
   if (state === "muted") return <a href="notifications">{inhibitedBy.length ? "inhibited" : "muted"}</a>;
-  const receivers = (wanted: string) => [...new Set(deliveries.filter((one) => one.state === wanted).map(({ receiver }) => receiver))].join(", ");
+  const receivers = (wanted: Delivery["state"]) => [...new Set(deliveries.filter((one) => one.state === wanted).map(({ receiver }) => receiver))].join(", ");
   if (receivers("failed")) return <span class="failed">✖ failed: {receivers("failed")}</span>;
-  if (receivers("waiting")) return <span class="waiting">▲ not yet sent: {receivers("waiting")}</span>;
-  return deliveries.length ? <span class="delivered">✓ sent: {receivers("delivered")}</span> : <span class="soft">notifies nobody</span>;
+  if (receivers("not yet sent")) return <span class="waiting">▲ not yet sent: {receivers("not yet sent")}</span>;
+  if (receivers("sent")) return <span class="delivered">✓ sent: {receivers("sent")}</span>;
+  return <span class="soft">{notifiesNobody ? "notifies nobody" : "not yet sent"}</span>;
 }

@@ -15,13 +15,16 @@ export interface Received {
 export interface Integration {
   receiver: string;
   integration: string;
-  state: "idle" | "waiting" | "sending";
-  lastChange?: string | null;
-  /** The alerts that the receiver believes to be firing. */
+  /** When the receiver last accepted a notification. */
+  lastNotified?: string;
+  lastAttempt?: string;
+  /** The alerts that the receiver has acknowledged. The other firing ones have `failed` or are `waiting`, unless they are muted. */
   told: { labels: Labels; startsAt: string }[];
+  failed?: Integration["told"];
+  waiting?: Integration["told"];
   /** The alerts that the receiver would get from a node that sends none, as in a dry run. */
   wouldNotify?: Integration["told"];
-  /** Only the node that made the attempt knows its error. */
+  /** The error of the latest attempt, for as long as its notification is owed. */
   lastError?: string | null;
 }
 

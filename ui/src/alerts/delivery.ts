@@ -1,35 +1,48 @@
-/** Works out which receivers have been notified of an alert, and which receivers are failing. */
+/** Looks up the delivery state that the server reports for an alert, and finds the receivers that are failing. */
 import { groupBy, labelsKey, subsetIndex } from "../lib/groups";
 import type { AlertGroup, Integration, Received } from "./alertmanager";
+
+/** From the best to the worst. */
+const STATES = ["sent", "not yet sent", "failed"] as const;
+export type DeliveryState = (typeof STATES)[number];
+
+export const DELIVERY_TONES = { sent: "good", "not yet sent": "warn", failed: "bad" } as const;
 
 export interface Delivery {
   receiver: string;
   integration: string;
-  state: "delivered" | "failed" | "waiting";
+  state: DeliveryState;
   error?: string | undefined;
 }
 
 export interface Routing {
-  /** Empty if the alert's receivers have no integrations. */
   deliveries: Delivery[];
+  /** Whether the alert is only in groups without integrations. Otherwise an alert without deliveries has just arrived. */
+  notifiesNobody: boolean;
   /** The time intervals that keep the alert from all of its receivers. */
   quietBy: string[];
 }
 
-const nameOf = ({ receiver, integration }: Integration) => `${receiver} ${integration}`;
+/** Returns the alerts of an integration with their states, the worst first. */
+export function alertsOf({ told, waiting = [], failed = [] }: Integration) {
+  const inState = (state: DeliveryState, alerts: Integration["told"]) => alerts.map((alert) => ({ alert, state }));
+  return [...inState("failed", failed), ...inState("not yet sent", waiting), ...inState("sent", told)];
+}
 
-/** The API does not list the alerts of a group. An alert is taken to be in the groups of its receivers whose labels it has. */
 export function routingOf(groups: AlertGroup[]): (alert: Received) => Routing {
-  const groupsOf = subsetIndex(groups);
-  const told = new Set(groups.flatMap(({ receivers }) => receivers).flatMap((one) => one.told.map(({ labels }) => nameOf(one) + labelsKey(labels))));
-  return ({ labels, receivers }) => {
-    const own = groupsOf(labels).filter((group) => receivers.some(({ name }) => name === group.receivers[0]?.receiver));
-    const key = labelsKey(labels);
-    const deliveries = [...groupBy(own.flatMap((group) => group.receivers), nameOf)].map(([name, all]): Delivery => {
-      const error = all.find(({ lastError }) => lastError)?.lastError ?? undefined;
-      return { receiver: all[0]!.receiver, integration: all[0]!.integration, error, state: told.has(name + key) ? "delivered" : error ? "failed" : "waiting" };
-    });
-    return { deliveries, quietBy: own.every(({ quietBy }) => quietBy.length) ? [...new Set(own.flatMap(({ quietBy }) => quietBy))] : [] };
+  const all = groups.flatMap((group) => group.receivers.flatMap((to) => alertsOf(to).map(({ alert, state }) => ({ alert, state, group, to }))));
+  const byAlert = groupBy(all, ({ alert }) => labelsKey(alert.labels));
+  const withoutIntegrations = subsetIndex(groups.filter(({ receivers }) => !receivers.length));
+
+  return ({ labels }) => {
+    // Several routes may lead to one integration, which then has the worst of their states.
+    const own = (byAlert.get(labelsKey(labels)) ?? []).toSorted((a, b) => STATES.indexOf(a.state) - STATES.indexOf(b.state));
+    const deliveries = new Map(own.map(({ state, to: { receiver, integration, lastError } }): [string, Delivery] =>
+      [`${receiver} ${integration}`, { receiver, integration, state, error: state === "failed" ? lastError ?? undefined : undefined }]));
+
+    const intervals = own.map(({ group }) => group.quietBy);
+    const quietBy = intervals.every((names) => names.length) ? [...new Set(intervals.flat())] : [];
+    return { deliveries: [...deliveries.values()], notifiesNobody: !own.length && withoutIntegrations(labels).length > 0, quietBy };
   };
 }
 

@@ -12,13 +12,13 @@ import { Filter, PageHead } from "../parts/page";
 import { Pill } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
 import type { AlertGroup, Integration } from "./alertmanager";
+import { DELIVERY_TONES, alertsOf } from "./delivery";
 import { OtherAlertmanagers } from "./other_alertmanagers";
 import { AlertOverview } from "./overview";
 import { SilenceLink } from "./silence_link";
 
 const GROUPS = 40;
 const ROWS = 5;
-const NEVER = 0;
 
 const isFailing = ({ receivers }: AlertGroup) => receivers.some(({ lastError }) => lastError);
 
@@ -28,7 +28,7 @@ export function NotificationsPage() {
   const { isConfigured = true, groups = [] } = polled.data ?? {};
   const isOfTenant = hasOwnAlerting(session());
   const wanted = parseFilter(filter);
-  const isWanted = (group: AlertGroup) => [group, ...group.muted, ...group.receivers.flatMap(({ told, wouldNotify }) => wouldNotify ?? told)]
+  const isWanted = (group: AlertGroup) => [group, ...group.muted, ...group.receivers.flatMap(alertsOf).map(({ alert }) => alert)]
     .some(({ labels }) => wanted.accepts({ receiver: group.receivers[0]?.receiver ?? "", ...labels }, group.key));
   const found = groups.filter(isWanted).sort((a, b) => Number(isFailing(b)) - Number(isFailing(a)));
   const [shown, more] = useFirst(found, GROUPS);
@@ -56,7 +56,7 @@ function GroupCard({ group }: { group: AlertGroup }) {
     {group.quietBy.length > 0 && <Note kind="info">Muted by time interval: {group.quietBy.join(", ")}.</Note>}
     {group.receivers.length > 0
       ? <table class="stacked receivers">
-        <thead><tr><th>Receiver</th><th>Notified of</th><th>Last notified</th></tr></thead>
+        <thead><tr><th>Receiver</th><th>Alerts</th><th>Last notified</th></tr></thead>
         <tbody>{group.receivers.map((receiver) => <ReceiverRow key={`${receiver.receiver} ${receiver.integration}`} receiver={receiver} />)}</tbody>
       </table>
       : <p class="soft">The receiver of this group has no integrations, so no notifications are sent.</p>}
@@ -69,20 +69,21 @@ function GroupCard({ group }: { group: AlertGroup }) {
 }
 
 function ReceiverRow({ receiver }: { receiver: Integration }) {
-  const { lastChange, lastError, wouldNotify, state } = receiver;
-  const told = wouldNotify ?? receiver.told;
-  const [shown, more] = useFirst(told, ROWS);
-  const wasTold = lastChange && Date.parse(lastChange) > NEVER;
+  const { lastNotified, lastAttempt, lastError, wouldNotify, told } = receiver;
+  const [shown, more] = useFirst(alertsOf(receiver), ROWS);
+  // An earlier release and a previous Alertmanager have not recorded the time.
+  const withoutTime = told.length ? "not known" : "never";
   return <tr>
     <td>
       <a class="name" title="Show the alerts of this receiver" href={`alerts?${new URLSearchParams({ receiver: receiver.receiver })}`}>{receiver.receiver}</a> <span class="soft">{receiver.integration}</span>{" "}
-      {lastError ? <Pill tone="bad">failing</Pill> : state !== "idle" && <Pill tone="warn">{state}</Pill>}
-      {lastError && <Note kind="error">{lastError}</Note>}
+      {lastError && <><Pill tone="bad">failing</Pill><Note kind="error">{lastError} {lastAttempt && <span class="soft nowrap">({ago(lastAttempt)})</span>}</Note></>}
     </td>
-    <td data-head="Notified of">{wouldNotify && <Pill tone="warn">not sent, but would be</Pill>}{told.length ? shown.map((alert, index) => <div key={index} class="told">
-      <span><LabelBoxes labels={alert.labels} /> <span class="soft nowrap" title={alert.startsAt}>began {ago(alert.startsAt)}</span></span> <SilenceLink labels={alert.labels} />
-    </div>) : <span class="soft">nothing</span>}{more}</td>
-    <td class="nowrap" data-head="Last notified" title={lastChange ?? ""}>{wasTold ? ago(lastChange) : "never"}</td>
+    <td data-head="Alerts">{wouldNotify && <Pill tone="warn">not sent, but would be</Pill>}{shown.length ? shown.map(({ alert, state }, index) => <div key={index} class="told">
+      <span>
+        <Pill tone={DELIVERY_TONES[state]}>{state}</Pill> <LabelBoxes labels={alert.labels} /> <span class="soft nowrap" title={alert.startsAt}>began {ago(alert.startsAt)}</span>
+      </span> <SilenceLink labels={alert.labels} />
+    </div>) : <span class="soft">none</span>}{more}</td>
+    <td class="nowrap" data-head="Last notified" title={lastNotified ?? ""}>{lastNotified ? ago(lastNotified) : withoutTime}</td>
   </tr>;
 }
 

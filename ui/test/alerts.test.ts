@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseSchedule, scheduleOf } from "../src/alerts/schedule";
-import { alertLanes, parametersOf } from "../src/backtest/api";
+import { alertLanes, labelChanges } from "../src/backtest/api";
 import { alertLanes as historyLanes, hasFired, matchOf } from "../src/history/api";
 import { placed, type Mark } from "../src/history/lanes";
 
@@ -48,7 +48,8 @@ test("the firings of one alert in a backtest share a lane", () => {
   assert.deepEqual(lanes.map(({ marks }) => marks.map(({ kind, start, end }) => `${kind} ${start}-${end}`)), [["pending 1-2", "firing 2-3", "firing 5-9"]]);
 });
 
-test("each label of a backtest is a parameter", () => {
-  assert.deepEqual(parametersOf({ expr: "up", labels: 'a=1, b="2,3"' }), { expr: "up", label: ["a=1", "b=2,3"] });
-  assert.throws(() => parametersOf({ labels: "a!=1" }), /Invalid label/);
+test("each label of a backtest is a parameter, and so is each that was removed", () => {
+  const label = (name: string, value: string, isEqual = true) => ({ name, value, isRegex: false, isEqual });
+  assert.deepEqual(labelChanges([label("a", "0"), label("c", "4")], [label("a", "1"), label("b", "2,3")]), ["a=1", "b=2,3", "c="]);
+  assert.throws(() => labelChanges([], [label("a", "1", false)]), /Invalid label/);
 });

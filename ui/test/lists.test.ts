@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seriesName } from "../src/lib/series";
 import { linkTarget } from "../src/alerts/annotations";
-import { matcherText, parseMatchers } from "../src/alerts/matchers";
+import { matcherText } from "../src/alerts/matchers";
+import { parseFilter } from "../src/lib/filter";
 import { formatDuration, parseDuration } from "../src/lib/duration";
 import { ago, parseShown, shownTime, until } from "../src/lib/time";
 import { labelUses } from "../src/metrics/api";
@@ -11,30 +12,12 @@ import { clockWarning } from "../src/shell/clock";
 import { adviceFor } from "../src/targets/advice";
 import { changes } from "../src/targets/relabel_steps";
 
-test("matchers are parsed from their text form", () => {
-  const text = 'alertname="Down", path=~"/a,b\\"c", "with space"!="x", zone!~b.*';
-  const matchers = parseMatchers(`{${text}}`);
-  assert.deepEqual(matchers.map(({ name, value }) => [name, value]), [["alertname", "Down"], ["path", '/a,b"c'], ["with space", "x"], ["zone", "b.*"]]);
-  assert.deepEqual(matchers.map(matcherText).slice(0, 2), ['alertname="Down"', 'path=~"/a,b\\"c"']);
-  assert.throws(() => parseMatchers("alertname"), /Invalid matcher: alertname/);
-});
-
-const parsed = (text: string) => parseMatchers(text).map(({ name, value }) => [name, value]);
-
-test("matchers are separated by commas, spaces or lines, and take any quotes", () => {
-  for (const text of ["a=b c=d", "a=b\nc=d", "{ a = 'b',\n c=`d`, }", 'a="b" "c"="d"']) assert.deepEqual(parsed(text), [["a", "b"], ["c", "d"]], text);
-  assert.deepEqual(parsed(String.raw`a='it\'s "b"' c=~d{1,2}`), [["a", 'it\'s "b"'], ["c", "d{1,2}"]]);
-});
-
-test("a pattern keeps its backslashes, whether or not they are doubled", () => {
-  for (const text of [String.raw`a=~"\b10\.\d"`, String.raw`a=~"\\b10\\.\\d"`, String.raw`a=~\b10\.\d`]) assert.deepEqual(parsed(text), [["a", String.raw`\b10\.\d`]], text);
-  const matcher = { name: "a", value: 'C:\\new\t"\n\u0001', isRegex: false, isEqual: true };
-  assert.deepEqual(parseMatchers(matcherText(matcher)), [matcher]);
-});
-
-test("ambiguous matchers are refused with the cause", () => {
-  for (const text of ["a=disk full", "a= c=d", "a=b;c=d", "a==b", "a=", 'a="b', "a='b", 'a="b"c', "a=“b”", "{a=b", "a=b}"]) assert.throws(() => parseMatchers(text), /Invalid matcher: .*quotes/, text);
-  assert.throws(() => parseMatchers(String.raw`a="10\.0"`), /use =~ for a pattern/);
+test("a filter reads the text of a matcher back, and keeps the backslashes of a pattern", () => {
+  const matcher = { name: "a b", value: 'C:\\new\t"\n\u0001', isRegex: false, isEqual: true };
+  assert.deepEqual(parseFilter(matcherText(matcher)).matchers, [matcher]);
+  for (const text of [String.raw`a=~"\b10\.\d"`, String.raw`a=~"\\b10\\.\\d"`, String.raw`a=~\b10\.\d`]) {
+    assert.equal(parseFilter(text).matchers[0]?.value, String.raw`\b10\.\d`, text);
+  }
 });
 
 test("only HTTP URLs and paths under $externalURL become links", () => {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { unitOf, withUnit } from "../src/lib/units";
 import { sparkline } from "../src/metrics/metric_tile";
 import { gridOf } from "../src/chart/data";
-import { matcherText, parseMatchers } from "../src/alerts/matchers";
+import { matcherText } from "../src/alerts/matchers";
 import { matchOf } from "../src/history/api";
 import { parseFilter } from "../src/lib/filter";
 import { overviewQuery } from "../src/metrics/overview_query";
@@ -66,7 +66,7 @@ test("filters and suggestions quote the names that need it", () => {
   for (const name of ["service.name", "größe", "a b"]) {
     const matcher = { name, value: "x", isRegex: false, isEqual: true };
     assert.equal(matcherText(matcher), `"${name}"="x"`);
-    assert.deepEqual([parseMatchers(matcherText(matcher)), parseFilter(matcherText(matcher)).matchers], [[matcher], [matcher]]);
+    assert.deepEqual(parseFilter(matcherText(matcher)).matchers, [matcher]);
   }
   assert.equal(matchOf("service.name=x größe=y"), '{"service.name"="x", "größe"="y"}');
   assert.equal(suggestions("http.requests", "counter")[0]?.panel.expr, 'rate({__name__="http.requests"}[5m])');

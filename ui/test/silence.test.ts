@@ -18,7 +18,7 @@ const POSTED = {
 function edit(opened: string, change: Partial<Fields>, meanwhile: Partial<Silence> = {}) {
   const silence: Silence = { ...POSTED, status: { state: at(opened) < POSTED.startsAt ? "pending" : "active" } };
   const before = fieldsOf(silence, seconds(opened));
-  return editedSilence({ ...silence, ...meanwhile }, before, { ...before, ...change }, seconds(opened) + 600);
+  return editedSilence({ ...silence, ...meanwhile }, before, { ...before, ...change, parsed: [] }, seconds(opened) + 600);
 }
 
 test("an edit changes only what was edited", () => {
@@ -37,7 +37,7 @@ test("a silence that has expired meanwhile is not saved", () => {
 });
 
 test("a silence needs a matcher", () => {
-  assert.throws(() => newSilence({ matchers: "{}", start: "", length: "1h", createdBy: "ann", comment: "known" }, 0), /needs a matcher/);
+  assert.throws(() => newSilence({ matchers: "{}", parsed: [], start: "", length: "1h", createdBy: "ann", comment: "known" }, 0), /needs a matcher/);
 });
 
 test("silencing a group takes the matchers of the filter, and is refused if it would mute a hidden alert", () => {

@@ -28,11 +28,12 @@ test("the series of an alert is selected by the labels that its rule did not set
   assert.equal(onlySeries({}), "");
 });
 
-test("a loaded rule is backtested by its name until it is changed", () => {
+test("a loaded rule is backtested in its group, also when it is changed", () => {
   const loaded = { expr: "a > 1", for: "5m" };
   const named = { file: "f", group: "g", rule: "R", since: "7d" };
   assert.deepEqual(requestOf({ ...loaded, ...named }, loaded), named);
   assert.deepEqual(requestOf({ ...named, expr: "" }, {}), named);
-  assert.deepEqual(requestOf({ ...loaded, ...named, expr: "a > 2" }, loaded), { expr: "a > 2", for: "5m", since: "7d" });
+  assert.deepEqual(requestOf({ ...loaded, ...named, expr: "a > 2" }, loaded), { ...named, expr: "a > 2" });
+  assert.deepEqual(requestOf({ ...loaded, ...named, for: "" }, loaded), { ...named, for: "0s" });
   assert.equal(requestOf({ expr: "" }, {}), undefined);
 });

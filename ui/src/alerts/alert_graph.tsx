@@ -2,7 +2,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { get } from "../api/client";
 import { useRequested } from "../api/requested";
-import { backtest, backtestAddress, fieldsOfRule, firingPeriods } from "../backtest/api";
+import { backtest, backtestAddress, firingPeriods, placeOf } from "../backtest/api";
 import { ThresholdGraph } from "../backtest/threshold_graph";
 import type { Span } from "../chart/gestures";
 import type { History } from "../history/api";
@@ -40,15 +40,15 @@ export function AlertGraph({ group, rule, alert }: Source) {
   // Each poll creates new objects, so the requests depend on their text.
   const match = selector(alert.labels);
   const only = onlySeries(seriesLabels(alert.labels, rule));
-  const loaded = JSON.stringify(fieldsOfRule(group, rule));
+  const place = JSON.stringify(placeOf(group, rule));
   const fired = useRequested(firedIn, useMemo(() => ({ match, span }), [match, span]), { keepsData: true });
-  const tested = useRequested(backtest, useMemo(() => (isChanged ? { ...JSON.parse(loaded), expr: `(${expr}\n)${only}`, ...span } : undefined), [isChanged, loaded, expr, only, span]));
+  const tested = useRequested(backtest, useMemo(() => (isChanged ? { ...JSON.parse(place), expr: `(${expr}\n)${only}`, ...span } : undefined), [isChanged, place, expr, only, span]));
   const wouldFire = useMemo(() => tested.data && firingPeriods(tested.data), [tested.data]);
   const failure = tested.data?.rules.find(({ failures }) => failures > 0)?.lastError ?? tested.error;
   return <ThresholdGraph {...{ expr, only, span, wouldFire }} fired={fired.data} onExpr={setExpr} onSpan={(next) => setRange(rangeOf(next))} controls={<>
     {isChanged && <button type="button" onClick={() => setExpr(rule.query)}>Reset</button>}
     <RangeControls panel={range} onChange={(change) => setRange({ ...range, ...change })} />
-    <a class="button" href={backtestAddress({ file: group.file, group: group.name, rule: rule.name, ...(isChanged && { expr }) })}>Backtest the whole rule</a>
+    <a class="button" href={backtestAddress({ ...placeOf(group, rule), ...(isChanged && { expr }) })}>Backtest the whole rule</a>
   </>}>
     {fired.error && <Note kind="error">The periods in which the alert fired cannot be loaded: {fired.error}</Note>}
     {failure && <Note kind="error">The backtest failed: {failure}</Note>}

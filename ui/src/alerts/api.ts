@@ -1,5 +1,6 @@
 /** Rules and their alerts, as returned by `/api/v1/rules`. */
 import { get } from "../api/client";
+import { groupBy } from "../lib/groups";
 import type { Labels } from "../lib/series";
 
 export type AlertState = "firing" | "pending" | "inactive" | "unknown";
@@ -30,6 +31,8 @@ export interface Rule {
   duration?: number;
   keepFiringFor?: number;
   alerts?: Alert[];
+  /** The position among the alerting rules of its group that have this name, if there are several. The UI adds it. */
+  nth?: number;
 }
 
 export interface Group {
@@ -41,4 +44,11 @@ export interface Group {
   rules: Rule[];
 }
 
-export const rules = (parameters: Record<string, string>) => get<{ groups: Group[] }>("rules", parameters).then(({ data }) => data.groups);
+export async function ruleGroups(parameters: Record<string, string>) {
+  const answer = await get<{ groups: Group[] }>("rules", parameters);
+  const namesakes = answer.data.groups.flatMap((group) => [...groupBy(group.rules, ({ type, name }) => `${type} ${name}`).values()]);
+  for (const all of namesakes.filter(({ length }) => length > 1)) all.forEach((rule, nth) => Object.assign(rule, { nth }));
+  return answer;
+}
+
+export const rules = async (parameters: Record<string, string>) => (await ruleGroups(parameters)).data.groups;

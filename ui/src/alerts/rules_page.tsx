@@ -1,7 +1,6 @@
 /** The rules page: every rule group, with the time and outcome of each rule's last evaluation. */
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { Backfills } from "../backfill/backfills";
 import { BacktestLink } from "../backtest/backtest_link";
@@ -19,7 +18,7 @@ import { Filter, PageHead, Toggle } from "../parts/page";
 import { Pill, type Tone } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
 import { Annotations } from "./annotations";
-import type { Group, Rule } from "./api";
+import { ruleGroups, type Group, type Rule } from "./api";
 import { NoRules } from "./no_rules";
 import { RuleNotes } from "./rule_notes";
 import { useUnmatched } from "./unmatched";
@@ -44,7 +43,7 @@ export function RulesPage() {
 }
 
 function Rules({ views }: { views: ComponentChildren }) {
-  const polled = usePolled(() => get<{ groups: Group[] }>("rules", { exclude_alerts: "true", partial_response: "true" }));
+  const polled = usePolled(() => ruleGroups({ exclude_alerts: "true", partial_response: "true" }));
   const all = polled.data?.data.groups;
   const isComplete = all !== undefined && !polled.error && !polled.data?.warnings?.length;
   const [filter, setFilter] = useSetting("filter");

@@ -26,7 +26,7 @@ const WAIT_MS = 300;
 const LENGTHS = ["1h", "2h", "8h", "1d", "7d"];
 
 async function muted(text: string): Promise<Preview> {
-  const matchers = parseMatchers(text);
+  const matchers = await parseMatchers(text);
   if (!matchers.length) return undefined;
   const filters = new URLSearchParams(matchers.map((matcher) => ["filter", matcherText(matcher)]));
   const alerts = await alertmanager<{ labels: Labels }[]>(`alerts?${filters}`);
@@ -50,7 +50,9 @@ function usePreview(text: string): Preview {
 }
 
 /** Saves the form, and returns what to tell the user. */
-async function submit(draft: Draft, fields: Fields): Promise<string> {
+async function submit(draft: Draft, typed: Fields): Promise<string> {
+  const keepsMatchers = draft.id !== undefined && typed.matchers === draft.matchers;
+  const fields = { ...typed, parsed: keepsMatchers ? [] : await parseMatchers(typed.matchers) };
   const current = draft.id ? await alertmanager<Silence>(`silence/${draft.id}`) : undefined;
   const now = Date.now() / 1000;
   const posted = current ? editedSilence(current, draft, fields, now) : newSilence(fields, now);

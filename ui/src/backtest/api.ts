@@ -1,7 +1,7 @@
 /** The request and response of `/api/v1/rules/backtest`, and the lanes of its result. */
 import type { Group, Rule } from "../alerts/api";
-import { matcherText, parseMatchers } from "../alerts/matchers";
-import { post, type Parameters } from "../api/client";
+import { matcherText, parseMatchers, type Matcher } from "../alerts/matchers";
+import { post } from "../api/client";
 import type { Span } from "../chart/gestures";
 import { alertLane, type Lane } from "../history/lanes";
 import { formatDuration } from "../lib/duration";
@@ -18,35 +18,48 @@ export interface Backtest extends Span {
 }
 
 /** The fields of the form, which the URL holds too. They name a loaded rule, describe a new one, or both, to change a loaded one. */
-export type Fields = Partial<Record<"file" | "group" | "rule" | "expr" | "name" | "for" | "keep_firing_for" | "interval" | "labels" | "since", string>>;
+export type Fields = Partial<Record<"file" | "group" | "rule" | "nth" | "expr" | "name" | "for" | "keep_firing_for" | "interval" | "labels" | "since", string>>;
 
 export const backtestAddress = (fields: Fields) => `backtest?${new URLSearchParams(Object.entries(fields).filter(([, value]) => value || fields.group))}`;
 
-export function fieldsOfRule(group: Group, { query, name, duration = 0, keepFiringFor = 0, labels = {} }: Rule): Fields {
+/** Returns the fields that name a loaded rule. */
+export const placeOf = ({ file, name: group }: Group, { name: rule, nth }: Rule): Fields => ({ file, group, rule, ...(nth !== undefined && { nth: String(nth) }) });
+
+export function fieldsOfRule({ query, duration = 0, keepFiringFor = 0, labels = {} }: Rule): Fields {
   const pairs = selector(labels).slice(1, -1);
-  return { expr: query, name, for: formatDuration(duration), keep_firing_for: formatDuration(keepFiringFor), interval: formatDuration(group.interval), labels: pairs };
+  return { expr: query, for: formatDuration(duration), keep_firing_for: formatDuration(keepFiringFor), labels: pairs };
 }
 
 export const changedFields = (fields: Fields, loaded: Fields): Fields =>
   Object.fromEntries(Object.entries(fields).filter(([name, value]) => value !== (loaded[name as keyof Fields] ?? "")));
 
-/** An unchanged rule is tested as it is loaded, together with the recording rules that it reads. Returns undefined if there is nothing to test. */
-export function requestOf(fields: Fields, loaded: Fields): Fields | undefined {
-  const { file = "", group, rule = "", since = "", ...described } = fields;
-  if (group && !Object.keys(changedFields(described, loaded)).length) return { file, group, rule, since };
-  return described.expr ? { ...described, since } : undefined;
+/** `loadedLabels` are those that `labels` replace. */
+export type Request = Fields & Partial<Span> & { loadedLabels?: string };
+
+/** A loaded rule is tested in its group, and only its changes are sent. Returns undefined if there is nothing to test. */
+export function requestOf(fields: Fields, loaded: Fields): Request | undefined {
+  if (!fields.group) return fields.expr ? fields : undefined;
+
+  const { name: _name, interval: _interval, ...request }: Request = changedFields(fields, loaded);
+  // The server would keep the loaded value of an empty field.
+  for (const name of ["for", "keep_firing_for"] as const) if (request[name] === "") request[name] = "0s";
+  return request.labels === undefined ? request : { ...request, loadedLabels: loaded.labels ?? "" };
 }
 
-export const backtest = async (fields: Fields & Partial<Span>, signal: AbortSignal) => (await post<Backtest>("rules/backtest", parametersOf(fields), signal)).data;
+export async function backtest({ labels = "", loadedLabels = "", ...fields }: Request, signal: AbortSignal) {
+  const label = labelChanges(await parseMatchers(loadedLabels), await parseMatchers(labels));
+  return (await post<Backtest>("rules/backtest", { ...fields, label }, signal)).data;
+}
 
 export const firingPeriods = ({ alerts, end }: Backtest): Span[] => alerts.map(({ firedAt, resolvedAt }) => ({ start: firedAt, end: resolvedAt ?? end }));
 
-export function parametersOf({ labels = "", ...fields }: Fields & Partial<Span>): Parameters {
-  const label = parseMatchers(labels).map((matcher) => {
-    if (matcher.isRegex || !matcher.isEqual) throw new Error(`Invalid label: ${matcherText(matcher)}. Write it as name=value.`);
-    return `${matcher.name}=${matcher.value}`;
-  });
-  return { ...fields, label };
+/** Returns the values of the parameter `label`, in which an empty value removes a label. */
+export function labelChanges(loaded: Matcher[], wanted: Matcher[]): string[] {
+  const invalid = wanted.find(({ isRegex, isEqual }) => isRegex || isEqual === false);
+  if (invalid) throw new Error(`Invalid label: ${matcherText(invalid)}. Write it as name=value.`);
+
+  const removed = loaded.filter(({ name }) => !wanted.some((one) => one.name === name));
+  return [...wanted.map(({ name, value }) => `${name}=${value}`), ...removed.map(({ name }) => `${name}=`)];
 }
 
 export function alertLanes({ alerts, end }: Pick<Backtest, "alerts" | "end">): Lane[] {

@@ -13,11 +13,11 @@ import { Result } from "./result";
 const NO_FIELDS: Fields = {};
 
 /** Returns the fields of the loaded rule that the URL names. */
-async function loadedRule({ file = "", group: name = "", rule: alert }: Fields): Promise<Fields> {
+async function loadedRule({ file = "", group: name = "", rule: alert, nth }: Fields): Promise<Fields> {
   const [group] = await rules({ type: "alert", exclude_alerts: "true", "file[]": file, "rule_group[]": name, "rule_name[]": alert ?? "" });
-  const [rule, ...others] = group?.rules ?? [];
-  // Several rules may have one name. They are tested together and cannot be edited.
-  return group && rule && !others.length ? fieldsOfRule(group, rule) : {};
+  // Without `nth`, several rules of one name are tested together and cannot be edited.
+  const rule = group?.rules.find((one) => (one.nth === undefined ? !Number(nth) : String(one.nth) === nth));
+  return rule ? fieldsOfRule(rule) : {};
 }
 
 export function BacktestPage() {
@@ -38,7 +38,7 @@ function Form({ linked, loaded }: { linked: Fields; loaded: Fields }) {
   const request = useMemo(() => sent && requestOf(sent, loaded), [sent, loaded]);
   const { isRunning, data, error, seconds = 0 } = useRequested(backtest, request, { keepsData: true });
   const start = (text = expr.current.trim()) => {
-    const next = { ...fields, expr: text };
+    const next = { ...fields, expr: text || (loaded.expr ?? "") };
     history.replaceState(null, "", backtestAddress(changedFields(next, loaded)));
     setSent(next);
   };
@@ -62,7 +62,7 @@ function Form({ linked, loaded }: { linked: Fields; loaded: Fields }) {
       {isEditable && <Expression given={given} onChange={(text) => { expr.current = text; }} onRun={() => start()} figures={data ? formatElapsed(seconds) : ""} />}
       <div class="field-row">
         {isEditable && <>
-          {field("name", "Alert name", "Backtest", 12)}{field("labels", "Labels, for routing", "severity=page", 24)}
+          {!fields.group && field("name", "Alert name", "Backtest", 12)}{field("labels", "Labels, for routing", "severity=page", 24)}
           {field("for", "For", "0s")}{field("keep_firing_for", "Keep firing for", "0s")}
         </>}
         {field("since", "Over the last", "1d")}

@@ -1,5 +1,5 @@
 /** The filter of a list: label matchers such as `severity=critical`, and words to search for. */
-import { unquoted, type Matcher } from "../alerts/matchers";
+import type { Matcher } from "../alerts/matchers";
 import type { Labels } from "./series";
 
 export interface ListFilter {
@@ -16,17 +16,16 @@ export interface ListFilter {
 /** A matcher or a word. The closing quote is optional, because the filter applies while it is being typed. */
 const TERM = /([\p{L}_][\p{L}\p{N}_.]*|"(?:[^"\\]|\\.)*")\s*(=~|!~|!=|=)\s*("(?:[^"\\]|\\.)*"?|'(?:[^'\\]|\\.)*'?|(?:[^\s,{}]|\{[^\s}]*\})*)|[^\s,{}]+/gu;
 
-/** Reads a name or value as the silence form does, but takes one that is unfinished or invalid literally. */
-function lenient(text: string, options?: { isRegex: boolean }): string {
+const ESCAPES: Record<string, string> = { "\\": "\\", '"': '"', "'": "'", n: "\n", r: "\r", t: "\t" };
+
+/** Removes the quotes of a name or value, which may be unfinished. Other escapes stay, because a pattern has its own, such as `\.`. */
+function unquoted(text: string): string {
   const quote = /^["'`]/.exec(text)?.[0];
   if (!quote) return text;
 
-  const closed = text.length > 1 && text.endsWith(quote) ? text : text + quote;
-  try {
-    return unquoted(closed, options);
-  } catch {
-    return closed.slice(1, -1);
-  }
+  const inner = text.slice(1, text.length > 1 && text.endsWith(quote) ? -1 : undefined);
+  const unescaped = (escape: string, code: string) => (code.length > 1 ? String.fromCharCode(Number.parseInt(code.slice(1), 16)) : ESCAPES[code] ?? escape);
+  return quote === "`" ? inner : inner.replaceAll(/\\(u[\da-fA-F]{4}|.)/g, unescaped);
 }
 
 /** Throws an error if the regular expression is invalid. As in PromQL, it is anchored, and a missing label has the empty value. */
@@ -42,7 +41,7 @@ export function parseFilter(text: string): ListFilter {
     if (!name || !operator) found.words.push(term);
     else if (value) {
       const isRegex = operator.endsWith("~");
-      const matcher = { name: lenient(name), value: lenient(value, { isRegex }), isRegex, isEqual: operator.startsWith("=") };
+      const matcher = { name: unquoted(name), value: unquoted(value), isRegex, isEqual: operator.startsWith("=") };
       try {
         tests.push(compile(matcher));
         found.matchers.push(matcher);

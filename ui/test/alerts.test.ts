@@ -42,6 +42,12 @@ test("the history has one lane for each name, the most severe first, and can lea
     [["Down", { severity: "critical" }, 2], ["Slow", { severity: "info", job: "a" }, undefined]]);
 });
 
+test("the history claims no state during an outage", () => {
+  const alerts = [{ labels: { alertname: "Down" }, periods: [{ state: "firing" as const, start: 0, end: 9, ongoing: true }], notifications: [] }];
+  const marks = historyLanes(alerts, [{ start: 2, end: 5 }])[0]?.marks.map(({ kind, start, end, detail }) => `${kind} ${start}-${end} ${detail}`);
+  assert.deepEqual(marks, ["not known 2-5 during an outage", "firing 0-2 ", "firing 5-9 ongoing"]);
+});
+
 test("the firings of one alert in a backtest share a lane", () => {
   const labels = { alertname: "Down" };
   const lanes = alertLanes({ end: 9, alerts: [{ labels, activeAt: 1, firedAt: 2, resolvedAt: 3 }, { labels, activeAt: 5, firedAt: 5, resolvedAt: null }] });

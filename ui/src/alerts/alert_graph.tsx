@@ -6,6 +6,7 @@ import { backtest, backtestAddress, firingPeriods, placeOf } from "../backtest/a
 import { ThresholdGraph } from "../backtest/threshold_graph";
 import type { Span } from "../chart/gestures";
 import type { History } from "../history/api";
+import { outside } from "../history/lanes";
 import { formatDuration } from "../lib/duration";
 import { many } from "../lib/numbers";
 import { selector } from "../lib/series";
@@ -18,9 +19,10 @@ import { onlySeries, seriesLabels } from "./series_of_alert";
 const HOUR = 3600;
 const REFRESH = 30;
 
-async function firedIn({ match, span }: { match: string; span: Span }, signal: AbortSignal): Promise<Span[]> {
+async function firedIn({ match, span }: { match: string; span: Span }, signal: AbortSignal) {
   const { data } = await get<History>("alert_history", { ...span, match }, signal);
-  return data.alerts.flatMap(({ periods }) => periods).filter(({ state }) => state === "firing");
+  const periods = data.alerts.flatMap((alert) => alert.periods).filter(({ state }) => state === "firing");
+  return { periods, known: outside(periods, data.gaps), hasGaps: data.gaps.length > 0 };
 }
 
 function describe(periods: Span[]): string {
@@ -45,7 +47,7 @@ export function AlertGraph({ group, rule, alert }: Source) {
   const tested = useRequested(backtest, useMemo(() => (isChanged ? { ...JSON.parse(place), expr: `(${expr}\n)${only}`, ...span } : undefined), [isChanged, place, expr, only, span]));
   const wouldFire = useMemo(() => tested.data && firingPeriods(tested.data), [tested.data]);
   const failure = tested.data?.rules.find(({ failures }) => failures > 0)?.lastError ?? tested.error;
-  return <ThresholdGraph {...{ expr, only, span, wouldFire }} fired={fired.data} onExpr={setExpr} onSpan={(next) => setRange(rangeOf(next))} controls={<>
+  return <ThresholdGraph {...{ expr, only, span, wouldFire }} fired={fired.data?.known} onExpr={setExpr} onSpan={(next) => setRange(rangeOf(next))} controls={<>
     {isChanged && <button type="button" onClick={() => setExpr(rule.query)}>Reset</button>}
     <RangeControls panel={range} onChange={(change) => setRange({ ...range, ...change })} />
     <a class="button" href={backtestAddress({ ...placeOf(group, rule), ...(isChanged && { expr }) })}>Backtest the whole rule</a>
@@ -54,7 +56,7 @@ export function AlertGraph({ group, rule, alert }: Source) {
     {failure && <Note kind="error">The backtest failed: {failure}</Note>}
     <Warnings warnings={tested.data?.warnings} />
     <p class="periods" role="status">
-      {fired.data && <span><span class="swatch" data-kind="fired" /> Fired {describe(fired.data)} in this range.</span>}
+      {fired.data && <span><span class="swatch" data-kind="fired" /> Fired {describe(fired.data.periods)} in this range{fired.data.hasGaps && ", as far as is known despite an outage"}.</span>}
       {tested.isRunning && <span class="soft">Running the backtest…</span>}
       {wouldFire && !failure && <span><span class="swatch" data-kind="would fire" /> With this threshold, it would have fired {describe(wouldFire)}. The rule is not changed.</span>}
     </p>

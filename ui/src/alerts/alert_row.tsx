@@ -9,6 +9,7 @@ import { linkTarget } from "./annotations";
 import type { Delivery } from "./delivery";
 import { summaryOf, type Listed } from "./listed";
 import { AlertOverview, isCurrent } from "./overview";
+import { holdEnd } from "./rule_notes";
 import { severityTone } from "./severity";
 import { SilenceLink } from "./silence_link";
 
@@ -40,6 +41,7 @@ export function AlertRow({ alert, isLinked, isNamedAbove, onFilter }: Properties
     <div class="alert-line">
       <Pill tone={state === "firing" ? severityTone(alert.labels) : "quiet"}>{severity ?? "alert"}</Pill>
       <button type="button" class="plain alert-text" aria-expanded={isOpen} title={summary} onClick={() => setChosen(!isOpen)}>
+        {source?.alert.held && <><span title={holdEnd(source.rule)}><Pill tone="warn">held</Pill></span>{" "}</>}
         {!(isNamedAbove && summary) && <b>{alertname}</b>} <span>{withNodeNames(summary, nodes)} <span class="soft">{unmentioned(source?.alert.labels ?? alert.labels, summary)}</span></span>
       </button>
       <span class="age soft" title={`Active since ${alert.since}`}>{age(alert.since)}</span>

@@ -69,7 +69,7 @@ function Problems({ rules, alertmanager }: Overview) {
     {alertmanager.error && <Note kind="error">Posted alerts, silences and notifications cannot be loaded: {alertmanager.error}</Note>}
     {!rules.error && failing > 0 && <Note kind="warning">{many(failing, "alerting rule")} cannot be evaluated. <a href="rules?failing=1">View the errors</a></Note>}
     {!rules.error && held > 0 && <Note kind="warning">
-      Samples are missing, so some alerts of {many(held, "rule")} neither start nor end yet. <a href="rules">View the reasons</a>
+      Samples are missing, so some alerts of {many(held, "rule")} neither start nor end yet. <a href="rules?held=1">View the reasons</a>
     </Note>}
   </>;
 }

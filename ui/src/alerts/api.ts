@@ -12,6 +12,8 @@ export interface Alert {
   activeAt: string;
   keepFiringSince?: string;
   value: string;
+  /** Whether the alert stays as it is, because samples are missing. */
+  held?: boolean;
 }
 
 export interface Rule {
@@ -24,6 +26,8 @@ export interface Rule {
   lastError?: string;
   inputHealth?: "held" | "incomplete" | "estimated";
   warnings?: string[];
+  /** The latest end of the rule's holds. It is not known while their cause lasts. */
+  heldUntil?: string;
   evaluationTime: number;
   lastEvaluation: string;
   /** This field and the following ones are set only for alerting rules. */

@@ -48,17 +48,21 @@ function Rules({ views }: { views: ComponentChildren }) {
   const isComplete = all !== undefined && !polled.error && !polled.data?.warnings?.length;
   const [filter, setFilter] = useSetting("filter");
   const [failing, setFailing] = useSetting("failing");
+  const [held, setHeld] = useSetting("held");
   const parsed = parseFilter(filter);
   const wanted = (group: Group) => (rule: Rule) =>
-    (!failing || rule.health === "err") && parsed.accepts({ ...rule.labels, [rule.type === "alerting" ? "alertname" : "__name__"]: rule.name }, rule.query, group.name, group.file);
+    (!failing || rule.health === "err") && (!held || rule.inputHealth === "held")
+    && parsed.accepts({ ...rule.labels, [rule.type === "alerting" ? "alertname" : "__name__"]: rule.name }, rule.query, group.name, group.file);
   const groups = all?.map((group) => ({ ...group, rules: group.rules.filter(wanted(group)) })).filter((group) => group.rules.length);
   const broken = all?.flatMap((group) => group.rules).filter((rule) => rule.health === "err").length ?? 0;
+  const holding = all?.flatMap((group) => group.rules).filter((rule) => rule.inputHealth === "held").length ?? 0;
   const [shown, more] = useFirst(groups ?? [], GROUPS);
   const isShort = shown.flatMap((group) => group.rules).length <= OPEN_MAX;
   return <>
     <PageHead title="Rules" polled={polled}>
       {views}
       <Toggle label={`failing only (${atLeast(broken, isComplete)})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
+      {(held || holding > 0) && <Toggle label={`held only (${atLeast(holding, isComplete)})`} isOn={held === "1"} onChange={(isOn) => setHeld(isOn ? "1" : "")} />}
       <Filter value={filter} onChange={setFilter} placeholder="severity=critical, or any text" />
     </PageHead>
     {parsed.error && <Note kind="warning">{parsed.error}</Note>}

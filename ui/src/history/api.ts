@@ -4,12 +4,14 @@ import { severityRank } from "../alerts/severity";
 import type { Span } from "../chart/gestures";
 import { parseFilter } from "../lib/filter";
 import type { Labels } from "../lib/series";
-import { alertLane, byName, type Lane, type Mark } from "./lanes";
+import { alertLane, byName, outside, type Lane, type Mark } from "./lanes";
 
 export interface History extends Span {
   /** Whether notifications and silences are recorded. State changes always are. */
   recording: boolean;
   truncated: boolean;
+  /** The outages, in which no changes of state were stored. */
+  gaps: Span[];
   alerts: {
     labels: Labels;
     periods: (Span & { state: "pending" | "firing"; ongoing: boolean })[];
@@ -33,8 +35,9 @@ export const hasFired = ({ periods, notifications }: History["alerts"][number]) 
 const bySeverity = (alerts: History["alerts"]) => alerts.toSorted((a, b) => severityRank(a.labels) - severityRank(b.labels));
 
 /** Returns one lane for each name, the most severe first. */
-export const alertLanes = (alerts: History["alerts"]): Lane[] => byName(bySeverity(alerts).map(({ labels, periods, notifications }) => alertLane(labels, [
-  ...periods.map(({ state, start, end, ongoing }): Mark => ({ kind: state, start, end, detail: ongoing ? "ongoing" : "" })),
+export const alertLanes = (alerts: History["alerts"], gaps: Span[] = []): Lane[] => byName(bySeverity(alerts).map(({ labels, periods, notifications }) => alertLane(labels, [
+  ...gaps.map((gap): Mark => ({ ...gap, kind: "not known", detail: "during an outage" })),
+  ...outside(periods, gaps).map(({ state, start, end, ongoing }): Mark => ({ kind: state, start, end, detail: ongoing && end === periods.at(-1)?.end ? "ongoing" : "" })),
   ...notifications.map(({ at, receiver, integration, status, delivered }): Mark =>
     ({ kind: delivered ? "notification" : "failed notification", start: at, end: at, detail: `${status}, to ${receiver} by ${integration}` })),
 ])));

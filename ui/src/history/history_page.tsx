@@ -5,10 +5,11 @@ import { useRequested } from "../api/requested";
 import type { Span } from "../chart/gestures";
 import { formatDuration } from "../lib/duration";
 import { parseFilter } from "../lib/filter";
-import { count, many } from "../lib/numbers";
+import { atLeast, count, many } from "../lib/numbers";
 import { selector } from "../lib/series";
 import { useSetting } from "../lib/setting";
 import { useSettled } from "../lib/settled";
+import { shownTime } from "../lib/time";
 import { useFirst } from "../parts/more";
 import { Empty, Note, Warnings } from "../parts/notes";
 import { Filter, PageHead, Toggle } from "../parts/page";
@@ -51,19 +52,25 @@ interface Properties {
 function Shown({ history, onFilter, onSpan }: Properties & { onSpan: (span: Span) => void }) {
   const [pending, setPending] = useSetting("pending");
   const fired = history.alerts.filter(hasFired);
+  const last = history.gaps.at(-1);
   const unfired = history.alerts.length - fired.length;
   return <>
     {!history.recording && <Note kind="info">Notifications and silences are not being recorded. Start the nodes with <code class="nowrap">--alerts.history</code> to record them.</Note>}
+    {last && <Note kind="warning">
+      The states of alerts are not known during {many(history.gaps.length, "outage")}, {history.gaps.length > 1 && "the last "}from {shownTime(last.start)} to {shownTime(last.end)}.
+      {history.recording && " The notifications show what was sent meanwhile."}
+    </Note>}
     {history.truncated && <Note kind="warning">The timeline has only the most recent alerts. Use the filter or a shorter range to see others.</Note>}
     {history.noisiest.length > 0 && <div class="columns"><Noisiest {...{ history, onFilter }} /><Flapping {...{ history, onFilter }} /></div>}
     {unfired > 0 && <p><Toggle label={`show ${many(unfired, "alert")} that never fired`} isOn={pending === "1"} onChange={(isOn) => setPending(isOn ? "1" : "")} /></p>}
-    {!history.alerts.length && <Empty title="No matching alerts in this range" />}
-    <Timeline title="Alerts" lanes={alertLanes(pending ? history.alerts : fired)} span={history} onSpan={onSpan} />
+    {!history.alerts.length && <Empty title={last ? "No alert is known in this range" : "No matching alerts in this range"} />}
+    <Timeline title="Alerts" lanes={alertLanes(pending ? history.alerts : fired, history.gaps)} span={history} onSpan={onSpan} />
     <Timeline title="Silences" lanes={silenceLanes(history.silences)} span={history} onSpan={onSpan} />
   </>;
 }
 
-function Noisiest({ history: { noisiest, recording }, onFilter }: Properties) {
+/** An alert without a firing was notified, but its states are not stored, because it was posted or fired during an outage. */
+function Noisiest({ history: { noisiest, recording, gaps }, onFilter }: Properties) {
   const [shown, more] = useFirst(noisiest, RANKED);
   return <section class="card">
     <div class="card-head"><h2>Noisiest alerts</h2></div>
@@ -72,8 +79,8 @@ function Noisiest({ history: { noisiest, recording }, onFilter }: Properties) {
       <tbody>{shown.map(({ alertname, notifications, firings, firingSeconds }) => <tr key={alertname}>
         <td><button type="button" class="plain" onClick={() => onFilter(selector({ alertname }))}>{alertname || "(no name)"}</button></td>
         <td class="value" data-head="Notifications">{recording || notifications ? count(notifications) : "–"}</td>
-        <td class="value" data-head="Firings">{count(firings)}</td>
-        <td class="value" data-head="Time">{formatDuration(Math.round(firingSeconds))}</td>
+        <td class="value" data-head="Firings">{atLeast(firings, firings > 0 && !gaps.length)}</td>
+        <td class="value" data-head="Time">{firings ? `${gaps.length ? "≈ " : ""}${formatDuration(Math.round(firingSeconds))}` : "?"}</td>
       </tr>)}</tbody>
     </table>
     {more}

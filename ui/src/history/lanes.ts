@@ -4,7 +4,7 @@ import { commonLabels } from "../chart/legend";
 import { groupBy } from "../lib/groups";
 import type { Labels } from "../lib/series";
 
-export const KINDS = ["pending", "firing", "silence", "notification", "failed notification"] as const;
+export const KINDS = ["pending", "firing", "not known", "silence", "notification", "failed notification"] as const;
 
 /** A period, or an event if its start equals its end. */
 export interface Mark extends Span {
@@ -22,6 +22,14 @@ export interface Lane {
 
 /** About one for every two pixels of a wide track. */
 const SLOTS = 500;
+
+/** Returns the parts of the periods that lie in none of the gaps. */
+export function outside<T extends Span>(periods: T[], gaps: Span[]): T[] {
+  const cut = (period: T, gap: Span): T[] => (period.end < gap.start || period.start > gap.end
+    ? [period]
+    : [{ ...period, end: gap.start }, { ...period, start: gap.end }].filter(({ start, end }) => start < end));
+  return gaps.reduce((left, gap) => left.flatMap((period) => cut(period, gap)), periods);
+}
 
 export function alertLane({ alertname = "(no name)", ...labels }: Labels, marks: Mark[]): Lane {
   return { name: alertname, labels, marks };

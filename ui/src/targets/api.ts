@@ -26,5 +26,5 @@ export interface Targets {
   warnings: string[];
 }
 
-export const targets = (state: "active" | "any") =>
-  get<Omit<Targets, "warnings">>("targets", { state }).then(({ data, warnings = [] }): Targets => ({ ...data, warnings }));
+export const targets = (state: "active" | "any", selector = "") =>
+  get<Omit<Targets, "warnings">>("targets", { state, match_target: selector }).then(({ data, warnings = [] }): Targets => ({ ...data, warnings }));

@@ -15,13 +15,11 @@ import { queryAddress } from "../parts/expression_link";
 import { useFirst } from "../parts/more";
 import { Empty, Note, Unknown, Warnings } from "../parts/notes";
 import { Filter, PageHead, Toggle } from "../parts/page";
-import { Pill, type Tone } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
-import { adviceFor } from "./advice";
 import { targets, type Target } from "./api";
+import { HEALTH, HealthPill, ScrapeError } from "./health";
 import { Sources } from "./sources";
 
-const HEALTH: Record<Target["health"], Tone> = { down: "bad", unknown: "quiet", up: "good" };
 const ORDER = Object.keys(HEALTH);
 const ROWS = 100;
 /** Jobs with more targets than this start collapsed if all targets are up. */
@@ -94,15 +92,14 @@ function JobConfig({ job }: { job: string }) {
 
 function TargetRow({ target }: { target: Target }) {
   const nameOf = useNodeNames();
-  const advice = target.lastError && adviceFor(target.lastError);
   const { job = "", instance = "" } = target.labels;
   return <tr>
     <td>
       <a class="mono" href={target.globalUrl} target="_blank" rel="noreferrer">{target.scrapeUrl}</a>
       {target.scrapeNode && <div class="soft">scraped by node <a class="mono" href={may("operator") ? "cluster" : undefined} title={target.scrapeNode}>{nameOf(target.scrapeNode)}</a></div>}
-      {target.lastError && <Note kind="error">{target.lastError}{advice && <div class="advice">{advice}</div>}</Note>}
+      <ScrapeError target={target} />
     </td>
-    <td><Pill tone={HEALTH[target.health]}>{target.health}</Pill></td>
+    <td><HealthPill target={target} /></td>
     <td><LabelBoxes labels={target.labels} /></td>
     <td class="value">
       {ago(target.lastScrape)}<span class="soft">, took {formatElapsed(target.lastScrapeDuration)}</span>

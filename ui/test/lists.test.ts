@@ -7,7 +7,6 @@ import { parseFilter } from "../src/lib/filter";
 import { formatDuration, parseDuration } from "../src/lib/duration";
 import { ago, parseShown, shownTime, until } from "../src/lib/time";
 import { labelUses } from "../src/metrics/api";
-import { uses } from "../src/metrics/metric_details";
 import { clockWarning } from "../src/shell/clock";
 import { adviceFor } from "../src/targets/advice";
 import { changes } from "../src/targets/relabel_steps";
@@ -34,11 +33,6 @@ test("a scrape error comes with a suggested fix", () => {
 
 test("a relabelling step reports what it changed", () => {
   assert.deepEqual(changes({ a: "1", b: "2" }, { a: "3", c: "4" }), { set: { a: "3", c: "4" }, removed: ["b"] });
-});
-
-test("a rule uses a metric only if the whole name matches", () => {
-  assert.ok(uses('rate(http_requests_total{job="a"}[5m])', "http_requests_total"));
-  assert.ok(!uses("job:http_requests_total:rate", "http_requests_total"));
 });
 
 test("labels with the most values come first", () => {

@@ -8,7 +8,7 @@ import { formatDuration, formatElapsed } from "../lib/duration";
 import { parseFilter } from "../lib/filter";
 import { atLeast, many } from "../lib/numbers";
 import { selector } from "../lib/series";
-import { useSetting } from "../lib/setting";
+import { useSetting, useStep } from "../lib/setting";
 import { ago } from "../lib/time";
 import { Choice } from "../parts/choice";
 import { ExpressionLink, queryAddress } from "../parts/expression_link";
@@ -37,7 +37,7 @@ const GROUPS = 100;
 const OPEN_MAX = 15;
 
 export function RulesPage() {
-  const [view, setView] = useSetting("view", "rules");
+  const [view, setView] = useStep("view", "rules");
   const views = <Choice label="View" all={VIEWS} value={view === "backfills" ? view : "rules"} onChoose={setView} />;
   return view === "backfills" ? <Backfills views={views} /> : <Rules views={views} />;
 }

@@ -31,6 +31,12 @@ export function shownTime(seconds: number): string {
   return formatUtc(seconds - offset);
 }
 
+/** Returns the offset of the selected time zone at a time, such as "+01:00", or "Z" for UTC. */
+export function shownOffset(seconds: number): string {
+  const minutes = isUtc() ? 0 : -new Date(seconds * 1000).getTimezoneOffset();
+  return minutes ? `${minutes < 0 ? "-" : "+"}${formatUtc(Math.abs(minutes) * 60).slice(11, 16)}` : "Z";
+}
+
 /** The inverse of `shownTime`. RFC 3339 times and Unix seconds do not depend on the selected time zone. */
 export function parseShown(text: string): number | undefined {
   const seconds = parseUtc(text);

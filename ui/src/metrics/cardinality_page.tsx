@@ -2,12 +2,11 @@
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { bytes, count } from "../lib/numbers";
-import { quotedName, selector } from "../lib/series";
 import { useSetting } from "../lib/setting";
 import { shownTime } from "../lib/time";
-import { queryAddress } from "../parts/expression_link";
 import { Empty, Note } from "../parts/notes";
 import { PageHead } from "../parts/page";
+import { LabelDetails } from "./label_details";
 
 interface Entry {
   name: string;
@@ -27,15 +26,27 @@ const LIMITS = ["10", "25", "100", "500"];
 
 const ofMetric = (name: string) => `explore?${new URLSearchParams({ metric: name })}`;
 
-/** Links a label pair such as `job=api` to a query that counts its series by metric. */
+const ofLabel = (label: string) => (label === "__name__" ? "explore" : `tsdb-status?${new URLSearchParams({ label })}`);
+
+/** Takes a label pair such as `job=api`. */
 function ofPair(pair: string): string {
   const at = pair.indexOf("=");
-  return queryAddress({ expr: `topk(20, count by (__name__) (${selector({ [pair.slice(0, at)]: pair.slice(at + 1) })}))` });
+  const label = pair.slice(0, at);
+  const value = pair.slice(at + 1);
+  return label === "__name__" ? ofMetric(value) : `tsdb-status?${new URLSearchParams({ label, value })}`;
 }
 
-const ofLabel = (name: string) => queryAddress({ expr: `topk(20, count by (${quotedName(name)}) ({${quotedName(name)}!=""}))` });
+/** The server merges sketches of the values in each partition. */
+const estimate = (value: number) => `≈ ${count(value)}`;
 
 export function CardinalityPage() {
+  const [label] = useSetting("label");
+  const [value] = useSetting("value");
+  if (!label) return <Overview />;
+  return <><PageHead title="Cardinality"><a class="button" href="tsdb-status">‹ All labels</a></PageHead><LabelDetails {...{ label, value }} /></>;
+}
+
+function Overview() {
   const [limit, setLimit] = useSetting("limit", "10");
   const polled = usePolled(() => get<Tsdb>("status/tsdb", { limit }).then(({ data }) => data), EVERY_MS);
   const choose = (next: string) => {
@@ -56,17 +67,18 @@ function Shown({ tsdb }: { tsdb: Tsdb }) {
   return <>
     <dl class="figures-row card">
       <div><dt>Series</dt><dd>{count(numSeries)}</dd></div>
-      <div><dt>Label pairs</dt><dd>{count(numLabelPairs)}</dd></div>
+      <div><dt>Label pairs</dt><dd>{estimate(numLabelPairs)}</dd></div>
       <div><dt>Chunks</dt><dd>{count(chunkCount)}</dd></div>
       <div><dt>In memory</dt><dd>{maxTime > minTime ? `${shownTime(minTime / 1000).slice(0, 16)} to ${shownTime(maxTime / 1000).slice(11, 16)}` : "nothing yet"}</dd></div>
     </dl>
     <div class="columns">
       <List title="Metrics with the most series" entries={tsdb.seriesCountByMetricName} address={ofMetric} all={numSeries} />
       <List title="Label pairs with the most series" entries={tsdb.seriesCountByLabelValuePair} address={ofPair} all={numSeries} />
-      <List title="Labels with the most values" entries={tsdb.labelValueCountByLabelName} address={ofLabel} />
+      <List title="Labels with the most values" entries={tsdb.labelValueCountByLabelName} address={ofLabel} text={estimate} />
       <List title="Labels that use the most memory" entries={tsdb.memoryInBytesByLabelName} address={ofLabel} text={bytes} />
     </div>
-    <Note kind="info">Each combination of label values is a separate series. To drop unused metrics or labels before they are stored, add this to the scrape job:
+    <Note kind="info">Each combination of label values is a separate series, and ≈ marks an estimate. To stop storing scraped or pushed series, list them
+      in <a href="docs?page=usage">drop.yml</a>. To drop metrics or labels of one scrape job, add this to the job:
       <pre>{DROP}</pre>
     </Note>
   </>;

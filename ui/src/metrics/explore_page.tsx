@@ -4,7 +4,7 @@ import { matcherText, type Matcher } from "../alerts/matchers";
 import { useRequested } from "../api/requested";
 import { parseFilter } from "../lib/filter";
 import { count, many } from "../lib/numbers";
-import { useSetting } from "../lib/setting";
+import { useSetting, useStep } from "../lib/setting";
 import { useSettled } from "../lib/settled";
 import { useFirst } from "../parts/more";
 import { Empty, Warnings } from "../parts/notes";
@@ -24,9 +24,9 @@ const PREFIXES = 16;
 
 export function ExplorePage() {
   const [filter, setFilter] = useSetting("filter");
-  const [metric, setMetric] = useSetting("metric");
-  const [prefix, setPrefix] = useSetting("prefix");
-  const [labels, setLabels] = useSetting("labels");
+  const [metric, setMetric] = useStep("metric");
+  const [prefix, setPrefix] = useStep("prefix");
+  const [labels, setLabels] = useStep("labels");
   const [range, setRange] = useRangeSetting("1h");
   const [refresh, refreshMenu] = useRefresh();
   const span = useSpan(range, refresh);
@@ -50,8 +50,8 @@ export function ExplorePage() {
     <PageHead title="Metrics" polled={{ data: loaded.data, error: loaded.error }}>
       <span class="soft">{loaded.data && many(names.length, "metric")}</span>
       <Filter value={filter} placeholder="name or help text" onChange={(next) => {
-        setFilter(next);
         setMetric("");
+        setFilter(next);
       }} />
     </PageHead>
     <div class="row tools explore-tools">
@@ -61,7 +61,7 @@ export function ExplorePage() {
       {refreshMenu}
     </div>
     <Warnings warnings={warnings} />
-    {loaded.data && metric && <MetricDetails key={metric} name={metric} about={metadataOf(metric, metadata)} {...{ view, span }} onSpan={(next) => setRange(rangeOf(next))} onMatchers={setMatchers} />}
+    {loaded.data && metric && <MetricDetails key={metric} name={metric} about={metadataOf(metric, metadata)} {...{ view, span }} end={range.end} onSpan={(next) => setRange(rangeOf(next))} onMatchers={setMatchers} />}
     {!metric && <>
       {!text && groups.length > 1 && <div class="row explore-tools prefixes" role="group" aria-label="Prefixes">
         {prefixes.map(([one, members]) =>

@@ -14,6 +14,8 @@ import { matching, type MetricUsage, type Report, type State } from "./usage";
 
 const ROWS = 100;
 const SELECTORS = 5;
+/** In a shorter time, even a dashboard that is used every day may not have been opened. */
+const OBSERVED_MS_MIN = 23 * 3_600_000;
 const PERIODS = ["1d", "7d", "30d", "90d"];
 const MEANINGS: Record<State, string> = {
   unused: "Nothing has read it in the observed period.",
@@ -45,6 +47,7 @@ export function UsagePage() {
 
 function Summary({ report: { fromMs, toMs, series, unusedSeries, problems, selectors, droppedSelectors } }: { report: Report }) {
   const isObserved = fromMs !== null && toMs !== null;
+  const isConclusive = isObserved && toMs - fromMs >= OBSERVED_MS_MIN;
   return <>
     <Warnings warnings={problems.map((problem) => `The report is incomplete: ${problem}.`)} />
     <dl class="figures-row card">
@@ -52,7 +55,8 @@ function Summary({ report: { fromMs, toMs, series, unusedSeries, problems, selec
       <div><dt>Unused series</dt><dd>{isObserved ? `${count(unusedSeries)} (${Math.round((100 * unusedSeries) / (series || 1))}%)` : "?"}</dd></div>
       <div><dt>Reads observed for</dt><dd>{isObserved ? formatElapsed((toMs - fromMs) / 1000) : "no time"}</dd></div>
     </dl>
-    {unusedSeries > 0 && <Note kind="info">To <a href="docs?page=usage">drop unused metrics</a>, start with <code class="nowrap">pharos usage suggest</code>.</Note>}
+    {isObserved && !isConclusive && <Note kind="warning">Reads have been observed for less than a day, so a metric that looks unused may still be needed.</Note>}
+    {isConclusive && unusedSeries > 0 && <Note kind="info">To <a href="docs?page=usage">drop unused metrics</a>, start with <code class="nowrap">pharos usage suggest</code>.</Note>}
     {selectors.slice(0, SELECTORS).map(({ selector, metrics }) => <p key={selector} class="soft"><code>{selector}</code> counts as a read of {many(metrics, "metric")}.</p>)}
     {droppedSelectors.map((selector) => <p key={selector} class="soft">drop.yml drops <code>{selector}</code>.</p>)}
   </>;
@@ -96,10 +100,9 @@ function Metrics({ report }: { report: Report }) {
   </section>;
 }
 
-/** The name is no link, because the graph on the page of a metric would count as a read of it. */
 function Row({ metric: { name, series, memoryBytes, storedBytes, state, lastReadMs, readers } }: { metric: MetricUsage }) {
   return <tr>
-    <td class="mono expression">{name}</td>
+    <td><a class="mono expression" href={`explore?${new URLSearchParams({ metric: name })}`}>{name}</a></td>
     <td class="value" data-head="Series">{count(series)}</td>
     <td class="value" data-head="Memory">{memoryBytes === null ? "–" : bytes(memoryBytes, 2)}</td>
     <td class="value" data-head="Stored in 24h">{storedBytes === null ? "–" : bytes(storedBytes, 2)}</td>

@@ -59,6 +59,12 @@ export function QueryPanel({ panel, refresh, onChange, onRemove, onAdd }: Proper
     if (expr === panel.expr) setRun(run + 1);
     else onChange({ expr });
   };
+  // An expression that was typed but not run is what the user wants to see in the other tab.
+  const showAs = (tab: Panel["tab"]) => {
+    const expr = draft.current.trim();
+    if (expr && expr !== panel.expr) remember(expr);
+    onChange({ tab, expr });
+  };
   const format = () => post<string>("format_query", { query: draft.current }).then(({ data }) => write(data), (error: Error) => setWrong(error.message));
   const past = recent();
 
@@ -68,7 +74,7 @@ export function QueryPanel({ panel, refresh, onChange, onRemove, onAdd }: Proper
       <button type="button" class="main" onClick={() => execute()}>Execute</button>
     </div>
     <div class="row tools">
-      <Choice label="Show as" all={TABS} texts={{ plan: "Explain" }} value={panel.tab} onChoose={(tab) => onChange({ tab })} />
+      <Choice label="Show as" all={TABS} texts={{ plan: "Explain" }} value={panel.tab} onChoose={showAs} />
       {panel.tab === "graph" && <Choice label="Graph" all={DISPLAYS} value={panel.display} onChoose={(display) => onChange({ display })} />}
       {panel.tab === "table" ? <EndControl label="Time" {...{ panel, onChange }} /> : <><RangeControls {...{ panel, onChange }} /><StepControl {...{ panel, onChange }} /></>}
       <div class="row actions">

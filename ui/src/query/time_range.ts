@@ -2,7 +2,7 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { Span } from "../chart/gestures";
 import { formatDuration, parseDuration } from "../lib/duration";
-import { useSetting } from "../lib/setting";
+import { useStep } from "../lib/setting";
 import { formatUtc, parseUtc } from "../lib/time";
 import type { Panel } from "./panel";
 
@@ -32,8 +32,8 @@ export const spanOf = ({ range, end = Date.now() / 1000 }: TimeRange): Span => (
 
 /** Stores a time range in the URL. */
 export function useRangeSetting(otherwise: string): [TimeRange, (change: Partial<TimeRange>) => void] {
-  const [range, setRange] = useSetting("range", otherwise);
-  const [end, setEnd] = useSetting("end");
+  const [range, setRange] = useStep("range", otherwise);
+  const [end, setEnd] = useStep("end");
   const change = (given: Partial<TimeRange>) => {
     if (given.range) setRange(formatDuration(given.range));
     if ("end" in given) setEnd(given.end === undefined ? "" : formatUtc(given.end));

@@ -1,7 +1,7 @@
 /** The result of a statement, and its conversion to series for a graph. */
 import { indexOf, type Grid, type RangeSeries } from "../chart/data";
 import { groupBy } from "../lib/groups";
-import { parseUtc, shownTime } from "../lib/time";
+import { parseUtc, shownOffset, shownTime } from "../lib/time";
 
 export type Cell = string | number | boolean | null;
 
@@ -19,11 +19,11 @@ const VALUES_MAX = 2_000_000;
 
 export const isNumber = (type: string) => type === "double" || type === "integer";
 
-/** Shows a timestamp in the selected time zone, with its fraction of a second. */
+/** Shows a timestamp in the selected time zone, with its fraction of a second and its offset. It is then valid as a literal. */
 export function cellText(cell: Cell, type: string): string {
   const text = String(cell);
   const seconds = type === "timestamp" ? parseUtc(text) : undefined;
-  return seconds === undefined ? text : shownTime(seconds) + (/\.\d*[1-9]\d*/.exec(text)?.[0] ?? "");
+  return seconds === undefined ? text : shownTime(seconds) + (/\.\d*[1-9]\d*/.exec(text)?.[0] ?? "") + shownOffset(seconds);
 }
 
 /** Returns one series for each numeric column and each combination of the text columns, or undefined if there are no times or numbers. */

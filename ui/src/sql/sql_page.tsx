@@ -1,10 +1,10 @@
 /** The SQL tab of the query section. The URL holds the statement that ran last. */
-import { useMemo, useRef, useState } from "preact/hooks";
+import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { post } from "../api/client";
 import { useRequested } from "../api/requested";
 import { formatElapsed } from "../lib/duration";
 import { count, many } from "../lib/numbers";
-import { useSetting } from "../lib/setting";
+import { useStep } from "../lib/setting";
 import { Choice } from "../parts/choice";
 import { Empty, Note, Warnings } from "../parts/notes";
 import { Wide } from "../parts/wide";
@@ -35,19 +35,30 @@ const keepDigits = (_: string, value: unknown, context?: { source?: string }) =>
   (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER ? context?.source ?? value : value);
 
 export function SqlPage() {
-  const [linked, setLinked] = useSetting("query");
-  const [shownAs, setShownAs] = useSetting("tab", "table");
+  const [linked, setLinked] = useStep("query");
+  const [shownAs, setShownAs] = useStep("tab", "table");
   const tab = shownAs === "graph" ? shownAs : "table";
   const [given, setGiven] = useState({ text: linked });
   const draft = useRef(linked);
   const [sent, setSent] = useState(linked ? { query: linked, limit: ROWS_MAX[tab] } : undefined);
   const { isRunning, data: answer, error, seconds = 0 } = useRequested(run, sent);
-  const execute = (query = draft.current, next: typeof tab = tab) => {
+  const show = useCallback((query: string, next: string | null) => {
     draft.current = query;
     setGiven({ text: query });
+    setSent(query.trim() ? { query, limit: next === "graph" ? ROWS_MAX.graph : ROWS_MAX.table } : undefined);
+  }, []);
+  useEffect(() => {
+    const back = () => {
+      const address = new URLSearchParams(location.search);
+      show(address.get("query") ?? "", address.get("tab"));
+    };
+    window.addEventListener("popstate", back);
+    return () => window.removeEventListener("popstate", back);
+  }, [show]);
+  const execute = (query = draft.current, next: typeof tab = tab) => {
     setLinked(query);
     setShownAs(next);
-    setSent(query.trim() ? { query, limit: ROWS_MAX[next] } : undefined);
+    show(query, next);
   };
   // A statement that was edited is also run for the page, so that the page and the file agree.
   const currentStatement = () => {

@@ -1,4 +1,5 @@
 /** Running and slow queries, as the API returns them, and how they are sorted and filtered. */
+import { groupBy } from "../lib/groups";
 import type { Labels } from "../lib/series";
 
 export interface ActiveQuery {
@@ -17,7 +18,8 @@ export interface ActiveQuery {
   error?: string;
   /** Unknown for a failed query. */
   samples?: number;
-  httpRequest?: { clientIP: string; path: string };
+  /** Grafana reports the user, the dashboard's UID and the panel. Only the identity is verified. */
+  httpRequest?: { clientIP: string; path: string; identity?: string; user?: string; dashboard?: string; panel?: string; fromAlert?: boolean };
   ruleGroup?: { file: string; name: string };
 }
 
@@ -34,5 +36,15 @@ const MEASURES: Record<Order, (query: ActiveQuery) => number> = {
 export const sorted = (all: ActiveQuery[], order: Order) => all.toSorted((a, b) => MEASURES[order](b) - MEASURES[order](a));
 
 /** Returns what the matchers of a filter can select. */
-export const labelsOf = ({ tenant, state, httpRequest, ruleGroup }: ActiveQuery, node: string): Labels =>
-  ({ node, tenant, state, client: httpRequest?.clientIP ?? "", group: ruleGroup?.name ?? "" });
+export const labelsOf = ({ tenant, state, httpRequest: from, ruleGroup }: ActiveQuery, node: string): Labels => ({
+  node, tenant, state, client: from?.clientIP ?? "", group: ruleGroup?.name ?? "",
+  identity: from?.identity ?? "", user: from?.user ?? "", dashboard: from?.dashboard ?? "", panel: from?.panel ?? "",
+});
+
+/** Sums the queries of each dashboard, with the longest time first. Those without a dashboard have the empty name. */
+export function byDashboard(all: ActiveQuery[]) {
+  const sum = (queries: ActiveQuery[], measure: (query: ActiveQuery) => number) => queries.reduce((total, query) => total + measure(query), 0);
+  return [...groupBy(all, ({ httpRequest }) => httpRequest?.dashboard ?? "")].map(([dashboard, queries]) => ({
+    dashboard, queries: queries.length, seconds: sum(queries, MEASURES.duration), users: [...new Set(queries.flatMap(({ httpRequest }) => httpRequest?.user ?? []))],
+  })).sort((a, b) => b.seconds - a.seconds);
+}

@@ -1,6 +1,7 @@
 /** The queries page: running queries on all nodes, each with a Cancel button, and recent slow queries. */
 import { useState } from "preact/hooks";
 import { may } from "../access/session";
+import { matcherText } from "../alerts/matchers";
 import { get, post } from "../api/client";
 import { usePolled } from "../api/polled";
 import { formatDuration, formatElapsed } from "../lib/duration";
@@ -14,46 +15,59 @@ import { useFirst } from "../parts/more";
 import { Empty, Note, Warnings } from "../parts/notes";
 import { Filter, PageHead } from "../parts/page";
 import { Pill } from "../parts/pill";
+import { Dashboards } from "./dashboards";
 import { useNodeNames } from "./names";
 import { ORDERS, labelsOf, sorted, type ActiveQuery } from "./queries";
 
 const EVERY_MS = 1000;
 const SLOW_EVERY_MS = 5000;
 const SLOW_ROWS = 10;
+const CALLER = ["identity", "user", "dashboard", "panel"] as const;
 const TONES = { running: "good", queued: "warn", done: "good", failed: "bad" } as const;
 
 const scope = (warnings: string[] = []) => (warnings.length ? " on the nodes that responded" : "");
 
+/** The filter of the page applies to both lists. */
+interface Filtered {
+  accepts: (query: ActiveQuery) => boolean;
+  onDashboard: (dashboard: string) => void;
+}
+
 export function QueriesPage() {
   const polled = usePolled(() => get<ActiveQuery[]>("status/active_queries"), EVERY_MS);
-  const queries = polled.data && sorted(polled.data.data, "duration");
+  const [filter, setFilter] = useSetting("filter");
+  const nameOf = useNodeNames();
+  const wanted = parseFilter(filter);
+  const accepts = (query: ActiveQuery) => wanted.accepts(labelsOf(query, nameOf(query.node)), query.query, query.error);
+  const onDashboard = (value: string) => setFilter(matcherText({ name: "dashboard", value, isRegex: false }));
+  const queries = polled.data && sorted(polled.data.data.filter(accepts), "duration");
   return <>
-    <PageHead title="Running queries" polled={polled} />
+    <PageHead title="Running queries" polled={polled}><Filter value={filter} onChange={setFilter} placeholder="user=ann, or any text" /></PageHead>
     <Warnings warnings={polled.data?.warnings} />
+    {wanted.error && <Note kind="warning">{wanted.error}</Note>}
+    <Dashboards queries={queries ?? []} onChoose={onDashboard} />
     {queries?.map((query) => <QueryCard key={query.id} query={query} onEnded={polled.refresh} />)}
-    {queries?.length === 0 && !polled.error && <Empty title={`No running queries${scope(polled.data?.warnings)}`}>Queries from dashboards and rules appear here while they run.</Empty>}
-    <SlowQueries />
+    {queries?.length === 0 && !polled.error && <Empty title={`No ${polled.data?.data.length ? "matching" : "running"} queries${scope(polled.data?.warnings)}`}>
+      Queries from dashboards and rules appear here while they run.
+    </Empty>}
+    <SlowQueries {...{ accepts, onDashboard }} />
   </>;
 }
 
-function SlowQueries() {
+function SlowQueries({ accepts, onDashboard }: Filtered) {
   const { data, error } = usePolled(() => get<ActiveQuery[]>("status/slow_queries"), SLOW_EVERY_MS);
-  const [filter, setFilter] = useSetting("filter");
   const [sort, setSort] = useSetting("sort", "newest");
-  const nameOf = useNodeNames();
   const order = ORDERS.find((one) => one === sort) ?? "newest";
-  const wanted = parseFilter(filter);
-  const found = data?.data.filter((query) => wanted.accepts(labelsOf(query, nameOf(query.node)), query.query, query.error)) ?? [];
+  const found = data?.data.filter(accepts) ?? [];
   const [shown, more] = useFirst(sorted(found, order), SLOW_ROWS);
   return <>
     <div class="page-head">
       <h2>Slow queries</h2><span class="soft grow">the last 100 queries on each node that took at least one second</span>
       <Choice label="Sort by" all={ORDERS} texts={{ duration: "Slowest", samples: "Most samples" }} value={order} onChoose={setSort} />
-      <Filter value={filter} onChange={setFilter} placeholder="state=failed, or any text" />
     </div>
     {error && <Note kind="error">{error}</Note>}
     <Warnings warnings={data?.warnings} />
-    {wanted.error && <Note kind="warning">{wanted.error}</Note>}
+    <Dashboards queries={found} onChoose={onDashboard} />
     {shown.map((query) => <QueryCard key={query.id} query={query} />)}
     {more}
     {data && !error && !found.length && <Empty title={`No ${data.data.length ? "matching queries" : "slow queries since startup"}${scope(data.warnings)}`} />}
@@ -78,6 +92,8 @@ function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded?: () => voi
     <div class="soft">
       <Times query={query} />, {query.samples !== undefined && `${count(query.samples)} samples read, `}node <span class="mono" title={query.node}>{nameOf(query.node)}</span>
       {query.httpRequest && <>, client {query.httpRequest.clientIP}</>}
+      {CALLER.map((name) => query.httpRequest?.[name] && `, ${name} ${query.httpRequest[name]}`)}
+      {query.httpRequest?.fromAlert && ", an alert rule of Grafana"}
       {query.ruleGroup && <>, rule group <span title={query.ruleGroup.file}>{query.ruleGroup.name}</span></>}
       {query.tenant !== "anonymous" && <>, tenant {query.tenant}</>}
     </div>

@@ -3,7 +3,7 @@ import { h, render } from "preact";
 import { forgetCredentials, storedAuthorization, watchLogout } from "./access/credentials";
 import { session, startSession } from "./access/session";
 import { UNAUTHORIZED, identify, isUnauthorized } from "./api/client";
-import { pageOfOldLink, searchOfOldLink } from "./shell/old_links";
+import { pageOfOldLink, searchOfOldLink, withTenant } from "./shell/old_links";
 import { LoginShell, Shell, currentPage } from "./shell/shell";
 import { applyTheme, chosenTheme } from "./shell/theme";
 
@@ -11,7 +11,7 @@ applyTheme(chosenTheme());
 const search = searchOfOldLink(currentPage().path, location.search);
 if (search !== location.search) history.replaceState(null, "", `${location.pathname}${search}${location.hash}`);
 const wanted = pageOfOldLink(location.hash);
-if (wanted) location.replace(new URL(wanted, document.baseURI));
+if (wanted) location.replace(withTenant(new URL(wanted, document.baseURI), location));
 else start();
 
 async function start() {

@@ -10,6 +10,13 @@ export function pageOfOldLink(hash: string): string | undefined {
   return place === "silences" && rest ? `silences#${rest}` : place;
 }
 
+/** Adds the tenant of a link to the page that it leads to. The parameter may stand before the fragment or in it. */
+export function withTenant(page: URL, { search, hash }: { search: string; hash: string }): URL {
+  const tenant = new URLSearchParams(hash.split("?")[1]).get("tenant") || new URLSearchParams(search).get("tenant");
+  if (tenant) page.searchParams.set("tenant", tenant);
+  return page;
+}
+
 const ALERT_STATES = ["firing", "pending"];
 
 /** Translates the filters in Prometheus links (`search`, `pool`, `health`, `state`) to those of this web UI. Keeps other parameters. */

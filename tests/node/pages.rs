@@ -127,10 +127,24 @@ fn the_pages_obey_keyboard_mouse_and_touch() {
 
 #[test]
 fn every_page_reports_a_failing_receiver_a_failing_bucket_and_a_lost_quorum() {
+    run_with_own_nodes("outages.mjs");
+}
+
+#[test]
+fn the_pages_of_all_nodes_agree_with_what_the_receivers_got() {
+    run_with_own_nodes("delivery.mjs");
+}
+
+#[test]
+fn the_pages_state_what_the_node_knows_and_lead_on_from_it() {
+    run_with_own_nodes("facts.mjs");
+}
+
+fn run_with_own_nodes(script: &str) {
     if !can_look() {
         return;
     }
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/test/outages.mjs");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/test").join(script);
     let output = Command::new("node").arg(script).arg(BINARY).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

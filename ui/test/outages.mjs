@@ -3,12 +3,9 @@
 //   node test/outages.mjs PATH_OF_THE_BINARY
 import assert from "node:assert/strict";
 import { resolve } from "node:path";
-import { chromium } from "playwright-core";
-import { files } from "../build.mjs";
-import { eventually, startCluster } from "./three_nodes.mjs";
+import { built, shows, startBrowser } from "./tabs.mjs";
+import { eventually, postAlerts, startCluster } from "./three_nodes.mjs";
 
-// Test machines can be slow and shared.
-const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 120_000);
 const TABS = 4;
 const NO_QUORUM = /no quorum.* cannot be reached/;
 /** Matches a page that shows `text` and the warning of a partial response, in any order. */
@@ -45,31 +42,11 @@ const PAGES = {
   docs: ["Pharos manual", "Pharos manual"],
 };
 
-const built = await files();
 assert.deepEqual([...new Set(Object.keys(PAGES).map((path) => path.split("?")[0]))], built.get("pages.txt").trim().split("\n"), "every page is tested");
 
 const cluster = await startCluster(resolve(process.argv[2]));
 const [{ url }, ...others] = cluster.nodes;
-const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox"] });
-
-async function inTab(claim, path, check) {
-  const context = await browser.newContext({ baseURL: url });
-  context.setDefaultTimeout(TIMEOUT_MS);
-  await context.route(/assets\/(main\.js|editor\.js|style\.css)$/, (route) => {
-    const name = route.request().url().split("/").pop();
-    return route.fulfill({ body: built.get(name), contentType: name.endsWith(".js") ? "text/javascript" : "text/css" });
-  });
-  const page = await context.newPage();
-  const fail = async (error) => {
-    process.exitCode = 1;
-    console.error(`failed: ${claim}: ${path}\n${error.stack}\n${await page.innerText("body")}\n`);
-  };
-  page.on("pageerror", fail);
-  await page.goto(path).then(() => check(page)).catch(fail);
-  await context.close();
-}
-
-const shows = (page, wanted) => page.waitForFunction((one) => (typeof one === "string" ? document.body.innerText.includes(one) : one.test(document.body.innerText)), wanted, { polling: 200 });
+const { browser, inTab } = await startBrowser(url);
 
 async function onEveryPage(claim, check) {
   const waiting = Object.entries(PAGES);
@@ -130,8 +107,7 @@ const TASKS = {
   },
 };
 
-const posted = [{ labels: { alertname: "Lagging", team: "db" }, endsAt: "2999-01-01T00:00:00Z" }];
-await eventually("the alert is accepted", async () => (await fetch(`${url}api/v2/alerts`, { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(posted) })).ok);
+await postAlerts({ url }, { alertname: "Lagging", team: "db" });
 const found = async (query) => (await (await fetch(`${url}api/v1/query?${new URLSearchParams({ query })}`)).json()).data.result.length > 0;
 await eventually("all nodes are scraped and the rule has fired", () => found('count(up) == 3 and on () count_over_time(ALERTS{alertname="Busy"}[1m]) > 1'));
 

@@ -1,5 +1,6 @@
 // Measures the web UI with large data sets, in Chromium against a mock server: autocompletion among 100,000 metrics, a graph of 1,000
-// series with 1,000 points each, and a list of 10,000 alerts. Fails if a limit is exceeded.
+// series with 1,000 points each, and the lists of 10,000 alerts, 5,000 rules, 20,000 targets and a metric of a million series. Fails if
+// a limit is exceeded.
 //   node test/speed.mjs
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
@@ -10,6 +11,10 @@ const METRICS = 100_000;
 const SERIES = 1000;
 const POINTS = 1000;
 const ALERTS = 10_000;
+const RULES = 5000;
+const TARGETS = 20_000;
+const METRIC_SERIES = 1_000_000;
+const USABLE_MS_MAX = 2000;
 /** The latency that is recorded if the completion list never appears. */
 const TIMEOUT_MS = 10_000;
 const LIMITS_MS = { completion: 100, redraw: 250, pan: 250, hover: 100, "filter alerts": 250, "regroup alerts": 250 };
@@ -32,8 +37,36 @@ const rules = [...new Set(alerts.map(({ labels }) => labels.alertname))]
   .map((name) => ({ name, query: "up == 0", health: "ok", alerts: alerts.filter(({ labels }) => labels.alertname === name) }));
 const alertGroups = rules.map(({ name, alerts: told }) => ({ labels: { alertname: name }, quietBy: [], muted: [], receivers: [{ receiver: "pager", integration: "webhook[0]", told }] }));
 
+const evaluated = { lastEvaluation: since, evaluationTime: 0.01, type: "alerting", health: "ok" };
+const allRules = Array.from({ length: RULES }, (_, at) => ({ name: `Quiet${at}`, query: `rate(errors_${at}_total[5m]) > 1`, ...evaluated, ...rules[at] }));
+const ruleGroups = Array.from({ length: RULES / 25 }, (_, at) => ({ ...evaluated, name: `group-${at}`, file: "all.yml", interval: 60, rules: allRules.slice(25 * at, 25 * at + 25) }));
+const activeTargets = Array.from({ length: TARGETS }, (_, at) => {
+  const labels = { job: `job-${at % 200}`, instance: `host-${at}:9100` };
+  const scrapeUrl = `http://${labels.instance}/metrics`;
+  const isDown = at % 97 === 0;
+  return {
+    labels, scrapePool: labels.job, discoveredLabels: { __address__: labels.instance, __metrics_path__: "/metrics", __scheme__: "http", job: labels.job }, scrapeUrl, globalUrl: scrapeUrl,
+    health: isDown ? "down" : "up", lastError: isDown ? "connection refused" : "", lastScrape: since, lastScrapeDuration: 0.01, scrapeInterval: "1m", scrapeTimeout: "10s",
+  };
+});
+const labelCounts = Object.entries({ __name__: 1, session_id: METRIC_SERIES }).map(([name, values]) =>
+  ({ label_name: name, label_values_count: values, series_count: METRIC_SERIES, cardinality: [{ label_value: "a", series_count: METRIC_SERIES / values }] }));
+
+/** Each list, and what it shows once it is usable. */
+const LISTS = {
+  alerts: ".delivered", notifications: "table.receivers", rules: "details.fold", targets: "table.targets", "service-discovery": "details.fold", "explore?metric=made_up": ".label-uses",
+};
+
 async function answer(path, parameters, hasAlerts) {
-  if (path.endsWith("rules")) return { groups: hasAlerts ? [{ name: "all", file: "all.yml", rules }] : [] };
+  if (path.endsWith("/rules")) {
+    const listed = parameters.has("exclude_alerts") ? ruleGroups.map((group) => ({ ...group, rules: group.rules.map((rule) => ({ ...rule, alerts: null })) })) : ruleGroups;
+    return { groups: hasAlerts ? listed : [] };
+  }
+  if (path.endsWith("/targets")) return { activeTargets, droppedTargets: [] };
+  if (path.endsWith("/sources")) return { sources: [] };
+  if (path.endsWith("/alertmanagers")) return {};
+  if (path.endsWith("/labels")) return labelCounts.map((label) => label.label_name);
+  if (path.endsWith("query_range") && hasAlerts) return { resultType: "matrix", result: [] };
   if (path.endsWith("status/notifications")) return { configured: hasAlerts, groups: hasAlerts ? alertGroups : [] };
   if (path.endsWith("label/__name__/values")) return names;
   if (path.endsWith("status/cluster")) return { cluster: null, nodes: [] };
@@ -45,16 +78,17 @@ async function answer(path, parameters, hasAlerts) {
 const built = await files();
 const server = createServer(async (request, response) => {
   const { pathname: path, searchParams } = new URL(request.url, "http://localhost");
-  const file = ["/query", "/alerts"].includes(path) ? "index.html" : path.replace("/assets/", "");
+  const file = built.get("pages.txt").split("\n").includes(path.slice(1)) ? "index.html" : path.replace("/assets/", "");
   const text = built.get(file)?.replace("BASE_HREF", "/").replace("PAGE_TITLE", "Speed");
   if (text !== undefined) {
     const type = { js: "text/javascript", css: "text/css", html: "text/html", svg: "image/svg+xml" }[file.split(".").pop()];
     return response.writeHead(200, { "content-type": type }).end(text);
   }
   if (path === "/api/v2/alerts") return response.end(JSON.stringify(alerts));
+  if (path.endsWith("cardinality/label_values")) return response.end(JSON.stringify({ labels: labelCounts }));
   let body = "";
   for await (const chunk of request) body += chunk;
-  const data = await answer(path, body ? new URLSearchParams(body) : searchParams, request.headers.referer?.includes("/alerts"));
+  const data = await answer(path, body ? new URLSearchParams(body) : searchParams, !request.headers.referer?.includes("/query"));
   return response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify({ status: "success", data }));
 });
 await new Promise((done) => server.listen(0, "127.0.0.1", done));
@@ -155,10 +189,8 @@ async function graph() {
 }
 
 async function alertList() {
-  const started = performance.now();
   await page.goto(`${node}/alerts`);
   await page.waitForSelector(".delivered");
-  const loadedMs = performance.now() - started;
   const filter = await measured(10, async (times) => {
     const field = document.querySelector(".filter");
     const waits = [];
@@ -185,14 +217,30 @@ async function alertList() {
     }
     return waits;
   });
-  return { loadedMs, "filter alerts": filter, "regroup alerts": regroup };
+  return { "filter alerts": filter, "regroup alerts": regroup };
+}
+
+/** Measures each list from the request for its page until it is shown. Every page also loads the alerts, for the badge. */
+async function lists() {
+  const figures = {};
+  for (const [path, shown] of Object.entries(LISTS)) {
+    await page.goto("about:blank");
+    const before = await processorMs();
+    const started = performance.now();
+    await page.goto(`${node}/${path}`);
+    await page.waitForSelector(shown, { state: "attached" });
+    await page.evaluate(() => new Promise(requestAnimationFrame));
+    figures[path] = { waits: [performance.now() - started], processor: await processorMs() - before };
+  }
+  return figures;
 }
 
 const typed = await completion();
 const drawn = await graph();
-const { loadedMs, ...listed } = await alertList();
+const listed = await alertList();
+const opened = await lists();
 console.log(`completion among ${METRICS} metrics: median ${median(typed).toFixed(0)} ms, longest ${Math.max(...typed).toFixed(0)} ms`);
-for (const [title, figures] of [[`a graph of ${SERIES} series with ${POINTS} points`, drawn], [`${ALERTS} alerts, shown after ${loadedMs.toFixed(0)} ms`, listed]]) {
+for (const [title, figures] of [[`a graph of ${SERIES} series with ${POINTS} points`, drawn], [`${ALERTS} alerts`, listed], ["opening each list", opened]]) {
   console.log(`${title}:`);
   for (const [name, { waits, processor }] of Object.entries(figures)) {
     console.log(`  ${name}: ${processor.toFixed(0)} ms of processor time; median ${median(waits).toFixed(0)} ms, longest ${Math.max(...waits).toFixed(0)} ms`);
@@ -200,5 +248,5 @@ for (const [title, figures] of [[`a graph of ${SERIES} series with ${POINTS} poi
 }
 await browser.close();
 server.close();
-const isSlow = Object.entries({ ...drawn, ...listed }).some(([name, { processor }]) => processor > LIMITS_MS[name]);
+const isSlow = Object.entries({ ...drawn, ...listed, ...opened }).some(([name, { processor }]) => processor > (LIMITS_MS[name] ?? USABLE_MS_MAX));
 if (median(typed) > LIMITS_MS.completion || isSlow) process.exitCode = 1;

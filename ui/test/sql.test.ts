@@ -28,7 +28,7 @@ test("tables are completed after FROM, columns elsewhere, and nothing in a strin
 
 test("timestamps are shown in the selected time zone", () => {
   const time = "2030-01-01T12:00:00.250Z";
-  assert.deepEqual([cellText(time, "timestamp"), cellText(time, "string")], ["2030-01-01 07:00:00.250", time]);
+  assert.deepEqual([cellText(time, "timestamp"), cellText(time, "string")], ["2030-01-01 07:00:00.250-05:00", time]);
 });
 
 test("rows in any order become one series for each combination of their text columns", () => {

@@ -1,8 +1,8 @@
-// Runs a cluster of three nodes on loopback, with alerts, two receivers and a folder as its bucket. Each of them can be made to fail.
+// Runs nodes on loopback, with a folder as their bucket. `startCluster` has three, with alerts, a failing receiver and a bucket that can fail.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { rmSync } from "node:fs";
-import { mkdir, mkdtemp, open, rename, writeFile } from "node:fs/promises";
+import { closeSync, openSync, rmSync } from "node:fs";
+import { mkdir, mkdtemp, rename, writeFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -21,7 +21,7 @@ export async function eventually(what, check) {
   }
 }
 
-async function listen(handler) {
+export async function listen(handler) {
   const server = createServer(handler).listen(0, "127.0.0.1").unref();
   await once(server, "listening");
   return { server, address: `127.0.0.1:${server.address().port}` };
@@ -43,36 +43,50 @@ const configurations = (targets, hook) => ({
   },
 });
 
-export async function startCluster(binary) {
-  const folder = await mkdtemp(join(tmpdir(), "pharos-outages-"));
+/**
+ * Starts the nodes of one cluster in a temporary folder. `files` takes their addresses, and returns the content of their configuration
+ * files. The nodes end with this process.
+ */
+export async function startNodes(binary, { count, files, flags = [] }) {
+  const folder = await mkdtemp(join(tmpdir(), "pharos-pages-"));
   const bucket = join(folder, "bucket");
   await mkdir(bucket);
-  const hook = await listen((request, response) => response.writeHead(request.url === "/pager" ? 500 : 200).end());
-  const addresses = await freeAddresses(6);
-  const [web, peers] = [addresses.slice(0, 3), addresses.slice(3)];
-  for (const [name, content] of Object.entries(configurations(web, hook.address))) await writeFile(join(folder, name), JSON.stringify(content));
-  const nodes = await Promise.all(web.map(async (address, at) => {
-    const log = await open(join(folder, `${at}.log`), "w");
-    const child = spawn(binary, [
-      "server", "--config.file=prometheus.yml", "--alertmanager.config.file=alertmanager.yml", "--alerts.history", `--storage.path=${at}`,
-      `--object-store=file://${bucket}`, "--object-store.ship-interval=10s", `--web.listen-address=${address}`, `--web.external-url=http://${address}`,
-      "--cluster.name=outages", "--cluster.partitions=3", `--cluster.listen-address=${peers[at]}`, `--cluster.initial-nodes=${peers}`,
-      // It would bring the rules back while the pages are being checked.
-      "--no-rules.emergency-evaluation",
-    ], { cwd: folder, stdio: ["ignore", "ignore", log.fd] });
-    await log.close();
-    child.unref();
-    return { address, url: `http://${address}/`, child };
+  const addresses = await freeAddresses(2 * count);
+  const [web, peers] = [addresses.slice(0, count), addresses.slice(count)];
+  for (const [name, content] of Object.entries(files(web))) await writeFile(join(folder, name), JSON.stringify(content));
+
+  const nodes = web.map((address, at) => ({
+    address,
+    url: `http://${address}/`,
+    start() {
+      const log = openSync(join(folder, `${at}.log`), "a");
+      const ofCluster = ["--cluster.name=pages", "--cluster.partitions=3", `--cluster.listen-address=${peers[at]}`, `--cluster.initial-nodes=${peers}`];
+      this.child = spawn(binary, [
+        "server", "--config.file=prometheus.yml", "--alertmanager.config.file=alertmanager.yml", "--alerts.history", `--storage.path=${at}`,
+        `--object-store=file://${bucket}`, `--web.listen-address=${address}`, `--web.external-url=http://${address}`, ...(count > 1 ? ofCluster : []), ...flags,
+      ], { cwd: folder, stdio: ["ignore", "ignore", log] });
+      closeSync(log);
+      this.child.unref();
+    },
   }));
   process.on("exit", () => {
-    for (const { child } of nodes) child.kill("SIGKILL");
+    for (const { child } of nodes) child?.kill("SIGKILL");
     rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
   });
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
+
+  for (const node of nodes) node.start();
   for (const { url } of nodes) await eventually(`${url} is ready`, async () => (await fetch(`${url}-/ready`)).ok);
+  return { nodes, folder, bucket };
+}
+
+export async function startCluster(binary) {
+  const hook = await listen((request, response) => response.writeHead(request.url === "/pager" ? 500 : 200).end());
+  // Emergency evaluation would bring the rules back while the pages are being checked.
+  const flags = ["--object-store.ship-interval=10s", "--no-rules.emergency-evaluation"];
+  const { nodes, bucket } = await startNodes(binary, { count: 3, files: (web) => configurations(web, hook.address), flags });
   return {
     nodes,
-    folder,
     /** A file in place of the folder fails every request, also for root. */
     async breakBucket() {
       await rename(bucket, `${bucket}.away`);
@@ -85,3 +99,11 @@ export async function startCluster(binary) {
     },
   };
 }
+
+export function postAlerts({ url }, ...all) {
+  const body = JSON.stringify(all.map((labels) => ({ labels, endsAt: "2999-01-01T00:00:00Z" })));
+  return eventually("the alerts are accepted", async () => (await fetch(`${url}api/v2/alerts`, { method: "POST", headers: { "content-type": "application/json" }, body })).ok);
+}
+
+/** Returns the `data` of a response of `/api/v1`. */
+export const api = async ({ url }, path, parameters = {}) => (await (await fetch(`${url}api/v1/${path}?${new URLSearchParams(parameters)}`)).json()).data;

@@ -39,7 +39,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use pharos_fs::FileSystem;
-use pharos_model::{BlockSpan, TenantId, TimestampMs};
+use pharos_model::{BlockSpan, Exemplar, LabelSet, TenantId, TimestampMs};
 
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::copy_budget::CopyBudget;
@@ -115,11 +115,13 @@ pub struct ChunkBacklogFull {
 }
 
 /// The samples of one record that were accepted at or before the watermark, up to which a consumer has already read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct BehindWatermark {
     pub tenant: TenantId,
     /// The canonical labels and the timestamp of each sample.
     pub samples: Vec<(Vec<u8>, TimestampMs)>,
+    /// All accepted exemplars of the record, each with its series and the time of that series' newest sample.
+    pub exemplars: Vec<(LabelSet, Exemplar, TimestampMs)>,
 }
 
 /// An unreadable checkpoint and the path that it was moved to.

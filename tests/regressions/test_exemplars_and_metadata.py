@@ -5,7 +5,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import cramjam
 import pytest
-from samples import LIFECYCLE, MINUTE, ONE_PARTITION, compressed, label_fields, metric, now, reload, sample_fields, series, write
+from samples import LIFECYCLE, MINUTE, ONE_PARTITION, compressed, label_fields, metric, now, query, reload, sample_fields, series, url, write
 from servers import eventually
 from wire import field, fields, take_varint
 
@@ -129,3 +129,30 @@ remote_write:
     reload(server, forwarding + f"scrape_configs: [{{job_name: shop, scrape_interval: 1s, static_configs: [{{targets: ['{address}']}}]}}]")
     eventually("the target's counter is forwarded", lambda: "sold_total" in peer.first, 30)
     assert peer.first["sold_total"] == (COUNTER, "Items sold.")
+
+
+@pytest.mark.parametrize("message", ["prometheus.WriteRequest", "io.prometheus.write.v2.Request"])
+def test_remote_write_sends_every_accepted_exemplar(group, pharos, server, message):
+    """The release guessed from timestamps which of the 4,096 stored exemplars were unsent."""
+    destination = group.pharos(pharos).ready()
+    settings = f"protobuf_message: {message}, send_exemplars: true, queue_config: {{batch_send_deadline: 100ms}}"
+    reload(server, f"remote_write: [{{url: '{url(destination)}/api/v1/write', {settings}}}]")
+
+    def forwards(count):
+        write(server, series("probe", [now()]))
+        return query(destination, "probe") and metric(destination, "prometheus_tsdb_exemplar_exemplars_appended_total") == count
+
+    eventually("samples are forwarded", lambda: forwards(0), 30)
+    at = now()
+    for step in (at, at + 1):
+        write(server, *(series("many_total", [step], more=exemplar("a", step), item=str(item)) for item in range(5000)))
+    eventually("more exemplars arrive than a partition stores", lambda: forwards(10_000), 30)
+
+    at = now()
+    write(server, series("sold_total", [at], more=exemplar("new", at)), series("rare_total", [at], more=exemplar("old", at - 10 * MINUTE)))
+    eventually("an old exemplar arrives", lambda: forwards(10_002), 30)
+    write(server, series("sold_total", [now()], more=exemplar("late", at - 1000)), series("rare_total", [], more=exemplar("alone", at)))
+    eventually("a late exemplar and one without a sample arrive", lambda: forwards(10_004), 30)
+
+    assert traces(destination, "sold_total or rare_total") == ["old", "alone", "late", "new"]
+    assert metric(server, "prometheus_remote_storage_exemplars_total") == 10_004

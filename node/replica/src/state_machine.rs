@@ -10,9 +10,9 @@ use bytes::Bytes;
 use pharos_cluster::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
 use pharos_ingest::ha::Elections;
 use pharos_ingest::scrape::series_lists::SeriesLists;
-use pharos_model::{RecordKind, TimestampMs};
+use pharos_model::{RecordKind, TenantId, TimeRange, TimestampMs};
 use pharos_pushgateway::Groups;
-use pharos_remote_write::position::Positions;
+use pharos_remote_write::position::{AcceptedExemplar, ExemplarRoom, Positions};
 use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::partition::{self, Partition};
 use pharos_storage::record;
@@ -24,6 +24,9 @@ use super::series_labels;
 use super::whole_scrapes;
 pub use auxiliary::Malformed;
 use auxiliary::{AuxiliaryReader, AuxiliaryState};
+
+/// Remote write assumes that a stored exemplar was sent if it is this much older than the samples that were sent.
+const EXEMPLAR_AGE_MAX_MS: i64 = 60_000;
 
 /// Dispatches each committed command by its first byte to the store or to a part of the auxiliary state.
 #[derive(Debug)]
@@ -37,10 +40,14 @@ impl PartitionStateMachine {
     pub(crate) fn open(
         partition: Arc<Partition>,
         checkpoint: Option<Bytes>,
+        room: ExemplarRoom,
     ) -> Result<(Self, Option<Bytes>), Malformed> {
         let auxiliary = AuxiliaryState::default();
         let raft_state = checkpoint.map(|checkpoint| auxiliary.replace(&checkpoint)).transpose()?;
-        Ok((Self { partition, auxiliary }, raft_state))
+        auxiliary.sent.share_room(room);
+        let machine = Self { partition, auxiliary };
+        machine.queue_stored_exemplars();
+        Ok((machine, raft_state))
     }
 
     /// Returns a live handle to the state of the rule groups.
@@ -74,6 +81,24 @@ impl PartitionStateMachine {
         &self.auxiliary.series_lists
     }
 
+    /// Gives remote write the exemplars that it could not see arrive, because its destination or this process is new.
+    fn queue_stored_exemplars(&self) {
+        self.auxiliary.sent.fill_new_queues(|tenant, sent_ms| self.stored_exemplars(tenant, sent_ms));
+    }
+
+    fn stored_exemplars(&self, tenant: &TenantId, sent_ms: TimestampMs) -> Vec<AcceptedExemplar> {
+        let Some(head) = self.partition.extent(tenant) else { return Vec::new() };
+        let Some(newest_ms) = head.max_ts.filter(|newest_ms| *newest_ms > sent_ms) else { return Vec::new() };
+        let is_all_unsent = head.min_ts > Some(sent_ms);
+        let from_ms = if is_all_unsent { TimestampMs::MIN } else { sent_ms.saturating_sub(EXEMPLAR_AGE_MAX_MS) };
+
+        let mut accepted = Vec::new();
+        for series in self.partition.exemplars(tenant, &[Vec::new()], TimeRange::new(from_ms, TimestampMs::MAX)) {
+            accepted.extend(series.exemplars.into_iter().map(|exemplar| (series.labels.clone(), exemplar, newest_ms)));
+        }
+        accepted
+    }
+
     /// Drops a tenant when its deletion begins, and again at the end for rule records and elections that came late.
     fn apply_deletion(&self, command: &Bytes) -> Bytes {
         if let Some(tenant) = self.auxiliary.dropped.apply(command) {
@@ -94,6 +119,7 @@ impl PartitionStateMachine {
         let (response, behind) = self.partition.apply_above(command, |tenant| noting.watermark(tenant));
         if let Some(behind) = behind {
             noting.note(&behind.tenant, &behind.samples);
+            noting.note_exemplars(&behind.tenant, &behind.exemplars);
         }
         response
     }
@@ -108,7 +134,10 @@ impl PartitionStateMachine {
             noting.as_ref().map_or(TimestampMs::MIN, |noting| noting.watermark(tenant))
         });
         if let Some(noting) = &mut noting {
-            applied.behind.iter().for_each(|behind| noting.note(&behind.tenant, &behind.samples));
+            for behind in &applied.behind {
+                noting.note(&behind.tenant, &behind.samples);
+                noting.note_exemplars(&behind.tenant, &behind.exemplars);
+            }
         }
         Ok(whole_scrapes::encode_response(&applied.responses))
     }
@@ -143,7 +172,9 @@ impl StateMachine for PartitionStateMachine {
         let apply = |command: &Bytes| match RecordKind::of(command) {
             Some(RecordKind::RuleState) => Bytes::copy_from_slice(&[self.auxiliary.rules.apply(command) as u8]),
             Some(RecordKind::RemoteWritePosition) => {
-                Bytes::copy_from_slice(&[self.auxiliary.sent.apply(command) as u8])
+                let verdict = self.auxiliary.sent.apply(command);
+                self.queue_stored_exemplars();
+                Bytes::copy_from_slice(&[verdict as u8])
             }
             Some(RecordKind::TenantDeletion) => self.apply_deletion(command),
             Some(RecordKind::DeletionMark) => {
@@ -243,6 +274,7 @@ impl Import for Incoming {
         let Self { machine, auxiliary, samples, .. } = *self;
         machine.partition.install(samples, &[&auxiliary[..], &raft_state].concat()).map_err(store_error)?;
         machine.auxiliary.replace(&auxiliary)?;
+        machine.queue_stored_exemplars();
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use pharos_ingest::ha::Elections;
 use pharos_ingest::scrape::series_lists::SeriesLists;
 use pharos_model::{PartitionId, TimestampMs};
 use pharos_pushgateway::Groups;
-use pharos_remote_write::position::Positions;
+use pharos_remote_write::position::{ExemplarRoom, Positions};
 use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::partition::{self, Partition, PartitionOptions};
@@ -42,6 +42,7 @@ pub struct StoreOptions {
 pub struct Stores {
     options: StoreOptions,
     open: RwLock<BTreeMap<PartitionId, Replica>>,
+    exemplar_room: ExemplarRoom,
 }
 
 /// The parts of a replica, which its Raft group sees as one state machine.
@@ -59,7 +60,7 @@ struct Replica {
 
 impl Stores {
     pub fn new(options: StoreOptions) -> Self {
-        Self { options, open: RwLock::default() }
+        Self { options, open: RwLock::default(), exemplar_room: ExemplarRoom::default() }
     }
 
     pub fn files(&self) -> &Arc<dyn FileSystem> {
@@ -129,7 +130,8 @@ impl Stores {
             let files = Arc::clone(stores.files());
             let opened = Partition::open(&dir, files, options, &stores.options.metrics)?;
             let store = Arc::new(opened.partition.with_copy_budget(stores.options.copies.clone()));
-            let (machine, raft_state) = PartitionStateMachine::open(Arc::clone(&store), opened.raft_state)?;
+            let (machine, raft_state) =
+                PartitionStateMachine::open(Arc::clone(&store), opened.raft_state, stores.exemplar_room.clone())?;
             let rules = Arc::clone(machine.rules());
             let sent = Arc::clone(machine.sent());
             let pushed = Arc::clone(machine.pushed());

@@ -12,8 +12,8 @@ use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::regex::RegexError;
 use pharos_model::{Matcher, NodeId, PartitionId, TenantId, TimeRange, TimestampMs};
-use pharos_remote_write::position::{Behind, Position, Recipient, Record, Verdict};
-use pharos_remote_write::source::{Selection, SeriesBatch, SeriesExemplars, SeriesSamples, Source, SourceError};
+use pharos_remote_write::position::{Behind, DueExemplars, Position, Recipient, Record, Verdict};
+use pharos_remote_write::source::{Selection, SeriesBatch, SeriesSamples, Source, SourceError};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peer_request;
 use pharos_replica::peers::Handlers;
@@ -116,14 +116,8 @@ impl Source for LedPartitions {
         self.local.stores.get(partition)?.extent(tenant)?.max_ts
     }
 
-    fn exemplars<'a>(&'a self, partition: PartitionId, tenant: &'a TenantId) -> BoxFuture<'a, Vec<SeriesExemplars>> {
-        Box::pin(async move {
-            let Some(store) = self.local.stores.get(partition) else { return Vec::new() };
-            let tenant = tenant.clone();
-            let found = pharos_blocking::spawn(move || store.exemplars(&tenant, &[Vec::new()], TimeRange::ALL)).await;
-            let found = found.unwrap_or_default().into_iter();
-            found.map(|of| SeriesExemplars { labels: of.labels.as_bytes().to_vec(), exemplars: of.exemplars }).collect()
-        })
+    fn exemplars(&self, partition: PartitionId, of: &Recipient, round: &Position) -> DueExemplars {
+        self.local.stores.sent(partition).map(|sent| sent.due_exemplars(of, round)).unwrap_or_default()
     }
 
     fn write(&self, partition: PartitionId, record: Record) -> BoxFuture<'_, Result<Verdict, SourceError>> {

@@ -93,7 +93,7 @@ impl Batch {
         self.histograms.is_empty() && self.exemplars.is_empty() && bytes <= SMALL_BYTES_MAX
     }
 
-    /// Starts a new series, to which subsequent samples are added. A series that gets no samples is omitted.
+    /// Starts a new series, to which subsequent samples are added. A series that gets nothing is omitted.
     pub(crate) fn begin_series(&mut self, labels: &[u8]) {
         if !self.ends.is_empty() && !self.is_in_series() {
             let before = self.before_last();
@@ -119,16 +119,15 @@ impl Batch {
         self.ends.last_mut().expect("a series was begun").histograms += 1;
     }
 
-    /// Adds an exemplar to the current series, which must have a sample.
     pub(crate) fn push_exemplar(&mut self, exemplar: Exemplar) {
         self.exemplars.push(exemplar);
         self.ends.last_mut().expect("a series was begun").exemplars += 1;
     }
 
-    /// Returns whether the current series has a sample.
+    /// Returns whether the current series has a sample or an exemplar.
     pub(crate) fn is_in_series(&self) -> bool {
         let before = self.before_last();
-        self.ends.last().is_some_and(|ends| (ends.floats, ends.histograms) != (before.floats, before.histograms))
+        self.ends.last().is_some_and(|ends| Ends { labels: before.labels, ..*ends } != before)
     }
 
     pub(crate) fn counts(&self) -> Counts {
@@ -136,10 +135,10 @@ impl Batch {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.counts().samples() == 0
+        self.counts() == Counts::default()
     }
 
-    /// Returns the series that have samples.
+    /// Returns the series that have samples or exemplars.
     pub(crate) fn series(&self) -> impl Iterator<Item = Series<'_>> {
         let mut start = Ends::default();
         let series = self.ends.iter().map(move |end| {
@@ -152,7 +151,8 @@ impl Batch {
             start = *end;
             series
         });
-        series.filter(|series| !series.floats.is_empty() || !series.histograms.is_empty())
+        series
+            .filter(|series| !series.floats.is_empty() || !series.histograms.is_empty() || !series.exemplars.is_empty())
     }
 
     fn times(&self) -> impl Iterator<Item = TimestampMs> {

@@ -325,7 +325,7 @@ impl Runner {
             self.sender.metrics.count_dropped(reason, filler.left.counts(reason));
         }
         let series = filler.series;
-        // Discard the batch builder if delivery failed, because it has marked exemplars as sent that may not have been.
+        // Discard the batch builder if delivery failed, because it remembers bucket bounds that may not have been sent.
         RoundOutcomes { rounds: sent, series, filler: all_arrived.then_some(filler) }
     }
 
@@ -335,11 +335,26 @@ impl Runner {
         mut filler: Box<Filler>,
         shards: &mut Shards,
     ) -> (Box<Filler>, Result<(), SourceError>) {
+        if self.sender.destination.config.send_exemplars {
+            filler.begin_round(self.source.exemplars(round.partition, &self.recipient, &round.position));
+        }
+
         for (part, range) in parts(&round.position) {
             let read;
             (filler, read) = self.read_part(&round, part, range, filler, shards).await;
             if read.is_err() {
                 return (filler, read);
+            }
+        }
+
+        if filler.has_exemplars() {
+            let filled = tokio::task::spawn_blocking(move || {
+                filler.add_detached_exemplars();
+                filler
+            });
+            filler = filled.await.expect("filling batches does not panic");
+            while let Some((shard, full)) = filler.next_full() {
+                shards.push(shard, full).await;
             }
         }
         (filler, Ok(()))
@@ -366,10 +381,6 @@ impl Runner {
         // Fetch the list of late-arriving samples after the storage read has started, so that `behind` lists every late
         // sample that the read can return.
         let behind = self.source.behind(partition, &self.recipient);
-        if self.sender.destination.config.send_exemplars {
-            let exemplars = self.source.exemplars(partition, tenant).await;
-            filler.begin_partition(partition, exemplars, position);
-        }
 
         let mut wanted = RoundSelection { position: position.clone(), behind, part };
         loop {

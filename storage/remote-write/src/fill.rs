@@ -1,21 +1,20 @@
 //! Relabels the samples that were read from storage and groups them into batches, one per request. All samples of a
 //! series go to the same shard.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use pharos_config::remote::{WriteMessage, WriteMode};
-use pharos_model::{PartitionId, TimeRange, TimestampMs};
+use pharos_model::{Exemplar, TimeRange, TimestampMs};
 
 use crate::batch::{Batch, Counts, FloatSample, HistogramSample};
 use crate::classic::{ClassicLayouts, ClassicSeries};
 use crate::destination::Destination;
-use crate::exemplars::Exemplars;
 use crate::labels::Relabeller;
 use crate::metrics::DropReason;
 use crate::mode::SeriesDemands;
-use crate::position::{Behind, Position};
+use crate::position::{Behind, DueExemplars, Position};
 use crate::sharding::Sharding;
-use crate::source::{SeriesBatch, SeriesExemplars, SeriesSamples, SourceError};
+use crate::source::{SeriesBatch, SeriesSamples, SourceError};
 
 /// The number of full batches at which reading pauses until they have been passed to the shards.
 const FULL_MAX: usize = 16;
@@ -121,7 +120,8 @@ pub(crate) struct Filler {
     /// The batch that is being filled for each shard.
     open: Vec<Batch>,
     full: VecDeque<(usize, Batch)>,
-    exemplars: Exemplars,
+    /// The exemplars of the current round that are in no batch yet, by the labels of their series.
+    exemplars: BTreeMap<Vec<u8>, Vec<Exemplar>>,
     pub left: SkippedSamples,
     /// The number of series that had samples sent.
     pub series: usize,
@@ -140,7 +140,7 @@ impl Filler {
             mode: config.mode,
             open: Vec::new(),
             full: VecDeque::new(),
-            exemplars: Exemplars::default(),
+            exemplars: BTreeMap::new(),
             left: SkippedSamples::default(),
             series: 0,
         }
@@ -155,14 +155,38 @@ impl Filler {
         (self.left, self.series) = (SkippedSamples::default(), 0);
     }
 
-    /// Sets the partition that subsequent series belong to.
-    pub(crate) fn begin_partition(
-        &mut self,
-        partition: PartitionId,
-        exemplars: Vec<SeriesExemplars>,
-        position: &Position,
-    ) {
-        self.exemplars.begin(partition, exemplars, position.sent_ms);
+    /// Sets the exemplars that go with the series that follow.
+    pub(crate) fn begin_round(&mut self, due: DueExemplars) {
+        self.left.counts_mut(DropReason::QueueFull).exemplars += due.dropped;
+        self.exemplars.clear();
+        for (series, exemplar) in due.exemplars {
+            self.exemplars.entry(series.as_bytes().to_vec()).or_default().push(exemplar);
+        }
+        self.exemplars.values_mut().for_each(|exemplars| exemplars.sort_by_key(|exemplar| exemplar.ts));
+    }
+
+    pub(crate) fn has_exemplars(&self) -> bool {
+        !self.exemplars.is_empty()
+    }
+
+    /// Adds the exemplars whose series had no sample to send in this round.
+    pub(crate) fn add_detached_exemplars(&mut self) {
+        for (series, exemplars) in std::mem::take(&mut self.exemplars) {
+            let Some(labels) = self.relabeller.relabel(&series) else {
+                self.left.counts_mut(DropReason::DroppedSeries).exemplars += exemplars.len();
+                continue;
+            };
+            if self.mode.is_some() {
+                self.left.counts_mut(DropReason::DetachedExemplar).exemplars += exemplars.len();
+                continue;
+            }
+
+            let shard = self.sharding.shard_of(&series, labels, self.open.len());
+            let batch = &mut self.open[shard];
+            let mut room = SeriesBuffer { batch, full: &mut self.full, shard, labels, batch_max: self.batch_max };
+            room.batch.begin_series(labels);
+            exemplars.into_iter().for_each(|exemplar| room.for_one_more().push_exemplar(exemplar));
+        }
     }
 
     /// Adds the series of `batch`, starting at index `from`. Stops early when enough full batches are waiting, and
@@ -186,8 +210,13 @@ impl Filler {
         let times = wanted.of_series(series.labels);
         let floats = series.ts.iter().filter(|ts| times.contain(**ts)).count();
         let histograms = series.histogram_ts.iter().filter(|ts| times.contain(**ts)).count();
+        if floats + histograms == 0 {
+            return;
+        }
+
+        let exemplars = self.exemplars.remove(series.labels).unwrap_or_default();
         let histograms = if self.histograms || self.classic.is_some() { histograms } else { 0 };
-        let counts = Counts { floats, histograms, exemplars: 0 };
+        let counts = Counts { floats, histograms, exemplars: exemplars.len() };
         if counts.samples() == 0 {
             return;
         }
@@ -196,6 +225,7 @@ impl Filler {
             let dropped = self.left.counts_mut(DropReason::DroppedSeries);
             dropped.floats += counts.floats;
             dropped.histograms += counts.histograms;
+            dropped.exemplars += counts.exemplars;
             return;
         };
         self.series += 1;
@@ -250,7 +280,6 @@ impl Filler {
         }
 
         if !converted.is_empty() {
-            let exemplars = self.exemplars.take(series.labels).collect();
             for (labels, samples, exemplars) in converted.series(labels, exemplars) {
                 let mut room = SeriesBuffer { labels: labels.as_bytes(), ..room.again() };
                 room.batch.begin_series(room.labels);
@@ -258,7 +287,9 @@ impl Filler {
                 exemplars.into_iter().for_each(|exemplar| room.batch.push_exemplar(exemplar));
             }
         } else if room.batch.is_in_series() {
-            self.exemplars.take(series.labels).for_each(|exemplar| room.batch.push_exemplar(exemplar));
+            exemplars.into_iter().for_each(|exemplar| room.batch.push_exemplar(exemplar));
+        } else {
+            self.left.counts_mut(DropReason::DetachedExemplar).exemplars += counts.exemplars;
         }
     }
 
@@ -290,7 +321,8 @@ impl SeriesBuffer<'_> {
     }
 
     fn for_one_more(&mut self) -> &mut Batch {
-        if self.batch.counts().samples() >= self.batch_max {
+        let counts = self.batch.counts();
+        if counts.samples() + counts.exemplars >= self.batch_max {
             self.full.push_back((self.shard, self.batch.take()));
             self.batch.begin_series(self.labels);
         }

@@ -20,7 +20,6 @@ mod pace;
 mod round;
 
 mod classic;
-mod exemplars;
 mod fill;
 mod labels;
 mod metadata;

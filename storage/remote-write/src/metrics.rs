@@ -29,16 +29,22 @@ pub(crate) enum DropReason {
     ClassicHistogram,
     MissingType,
     MissingStart,
+    /// An exemplar that can be sent only with a sample has none.
+    DetachedExemplar,
+    /// Too many exemplars were waiting. Prometheus lacks this reason.
+    QueueFull,
 }
 
 impl DropReason {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::TooOld,
         Self::DroppedSeries,
         Self::CustomBuckets,
         Self::ClassicHistogram,
         Self::MissingType,
         Self::MissingStart,
+        Self::DetachedExemplar,
+        Self::QueueFull,
     ];
 
     fn as_str(self) -> &'static str {
@@ -49,6 +55,8 @@ impl DropReason {
             Self::ClassicHistogram => "classic_histogram_not_allowed",
             Self::MissingType => "missing_metadata_type",
             Self::MissingStart => "missing_start_timestamp",
+            Self::DetachedExemplar => "detached_exemplar_not_allowed",
+            Self::QueueFull => "queue_full",
         }
     }
 }
@@ -156,7 +164,7 @@ impl Metrics {
             dropped: per_kind(
                 ("prometheus_remote_storage_samples_dropped_total", "Total number of samples which were not sent: dropped by relabelling, or too old."),
                 ("prometheus_remote_storage_histograms_dropped_total", "Total number of histograms which were not sent: dropped by relabelling, too old, or not supported by the protocol version."),
-                ("prometheus_remote_storage_exemplars_dropped_total", "Total number of exemplars which were not sent because their samples were too old."),
+                ("prometheus_remote_storage_exemplars_dropped_total", "Total number of exemplars which were not sent, by reason."),
                 &LABELS_WITH_REASON,
             )?,
             pending: PerKind {

@@ -10,6 +10,7 @@
 
 mod behind;
 mod codec;
+mod exemplars;
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,8 @@ use parking_lot::{Mutex, MutexGuard};
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 pub use behind::Behind;
+use exemplars::ExemplarQueue;
+pub use exemplars::{AcceptedExemplar, DueExemplars, ExemplarRoom};
 
 /// The maximum number of destinations per partition. All replicas must apply records identically, so changing this
 /// value requires a new version of the protocol between nodes.
@@ -152,15 +155,27 @@ fn is_awaited(late: &Behind, ts: TimestampMs) -> bool {
 
 /// The sending progress of one partition, for every tenant and destination.
 #[derive(Debug, Default)]
-pub struct Positions(Mutex<BTreeMap<Recipient, Position>>);
+pub struct Positions(Mutex<Progress>);
+
+#[derive(Debug, Default)]
+struct Progress {
+    positions: BTreeMap<Recipient, Position>,
+    exemplars: BTreeMap<Recipient, ExemplarQueue>,
+    room: ExemplarRoom,
+}
 
 /// A lock on the sending progress of all destinations, held while samples are appended. A sample whose time range is
 /// already being sent must be recorded as late, and the lock keeps the sender from seeing the sample without that
 /// record.
 #[derive(Debug)]
-pub struct PositionsGuard<'a>(MutexGuard<'a, BTreeMap<Recipient, Position>>);
+pub struct PositionsGuard<'a>(MutexGuard<'a, Progress>);
 
 impl Positions {
+    /// Sets the room that the unsent exemplars share with those of the node's other partitions.
+    pub fn share_room(&self, room: ExemplarRoom) {
+        self.0.lock().room = room;
+    }
+
     /// Applies one committed command.
     pub fn apply(&self, command: &[u8]) -> Verdict {
         match Record::decode(command) {
@@ -173,29 +188,51 @@ impl Positions {
     }
 
     pub fn get(&self, recipient: &Recipient) -> Option<Position> {
-        self.0.lock().get(recipient).cloned()
+        self.0.lock().positions.get(recipient).cloned()
     }
 
     /// Returns the time ranges, by series, that contain the late samples of `recipient`: those that were appended after
     /// the current round began, with timestamps at or before its end. The result covers every such sample that was
     /// readable before the call.
     pub fn behind(&self, recipient: &Recipient) -> Behind {
-        self.0.lock().get(recipient).map_or_else(Behind::default, |position| position.behind.clone())
+        self.0.lock().positions.get(recipient).map_or_else(Behind::default, |position| position.behind.clone())
     }
 
     pub fn recipients(&self) -> Vec<Recipient> {
-        self.0.lock().keys().cloned().collect()
+        self.0.lock().positions.keys().cloned().collect()
     }
 
     /// Returns the lock that must be held while samples are appended, or `None` if the partition has no destinations.
     pub fn noting(&self) -> Option<PositionsGuard<'_>> {
-        let positions = self.0.lock();
-        (!positions.is_empty()).then_some(PositionsGuard(positions))
+        let progress = self.0.lock();
+        (!progress.positions.is_empty()).then_some(PositionsGuard(progress))
     }
 
     /// Replaces the sending progress of all destinations with that in `other`.
     pub fn replace(&self, other: Self) {
-        *self.0.lock() = other.0.into_inner();
+        let mut progress = self.0.lock();
+        progress.positions = other.0.into_inner().positions;
+        progress.exemplars.clear();
+    }
+
+    /// Returns the exemplars to send to `recipient` with the samples of `round`.
+    pub fn due_exemplars(&self, recipient: &Recipient, round: &Position) -> DueExemplars {
+        self.0.lock().exemplars.get_mut(recipient).map(|queue| queue.due(round)).unwrap_or_default()
+    }
+
+    /// Creates the exemplar queue of each destination that is new or comes from a checkpoint. `stored` returns the
+    /// exemplars that a tenant may have accepted together with its samples after a time.
+    pub fn fill_new_queues(&self, stored: impl Fn(&TenantId, TimestampMs) -> Vec<AcceptedExemplar>) {
+        let Progress { positions, exemplars, room } = &mut *self.0.lock();
+        for (recipient, position) in positions.iter() {
+            exemplars.entry(recipient.clone()).or_insert_with(|| {
+                let mut queue = ExemplarQueue::default();
+                for accepted in stored(&recipient.tenant, position.sent_ms) {
+                    queue.push(accepted, position.round, room);
+                }
+                queue
+            });
+        }
     }
 }
 
@@ -203,20 +240,29 @@ impl PositionsGuard<'_> {
     /// Returns the latest time up to which a tenant's samples are being sent to any destination. A new sample at or
     /// before this time must be recorded as late.
     pub fn watermark(&self, tenant: &TenantId) -> TimestampMs {
-        let of_tenant = self.0.iter().filter(|(recipient, _)| recipient.tenant == *tenant);
+        let of_tenant = self.0.positions.iter().filter(|(recipient, _)| recipient.tenant == *tenant);
         of_tenant.map(|(_, position)| position.watermark_ms).max().unwrap_or(TimestampMs::MIN)
     }
 
     pub fn note(&mut self, tenant: &TenantId, samples: &[(Vec<u8>, TimestampMs)]) {
-        for (_, position) in self.0.iter_mut().filter(|(recipient, _)| recipient.tenant == *tenant) {
+        for (_, position) in self.0.positions.iter_mut().filter(|(recipient, _)| recipient.tenant == *tenant) {
             for (labels, ts) in samples.iter().filter(|(_, ts)| *ts <= position.watermark_ms) {
                 position.behind.add(labels, *ts);
             }
         }
     }
+
+    pub fn note_exemplars(&mut self, tenant: &TenantId, accepted: &[AcceptedExemplar]) {
+        let Progress { positions, exemplars, room } = &mut *self.0;
+        for (recipient, queue) in exemplars.iter_mut().filter(|(recipient, _)| recipient.tenant == *tenant) {
+            let round = positions[recipient].round;
+            accepted.iter().for_each(|accepted| queue.push(accepted.clone(), round, room));
+        }
+    }
 }
 
-fn apply(positions: &mut BTreeMap<Recipient, Position>, record: Record) -> Verdict {
+fn apply(progress: &mut Progress, record: Record) -> Verdict {
+    let Progress { positions, exemplars, .. } = progress;
     let Record { recipient, change } = record;
     let has_room = positions.len() < DESTINATIONS_MAX;
     match (change, positions.get_mut(&recipient)) {
@@ -225,16 +271,23 @@ fn apply(positions: &mut BTreeMap<Recipient, Position>, record: Record) -> Verdi
             positions.insert(recipient, Position::at(watermark_ms));
         }
         (Change::Next { sent_round, watermark_ms }, Some(position)) if position.round == sent_round => {
+            if let Some(queue) = exemplars.get_mut(&recipient) {
+                queue.complete(position);
+            }
             position.round += 1;
             position.sent_ms = position.watermark_ms;
             position.watermark_ms = position.watermark_ms.max(watermark_ms);
             position.resend = std::mem::take(&mut position.behind);
         }
         (Change::Part { sent_round, before_ms }, Some(position)) if position.round == sent_round => {
+            if let Some(queue) = exemplars.get_mut(&recipient) {
+                queue.complete(&position.before(before_ms));
+            }
             position.complete_part(before_ms);
         }
         (Change::End, Some(_)) => {
             positions.remove(&recipient);
+            exemplars.remove(&recipient);
         }
         _ => return Verdict::Outdated,
     }

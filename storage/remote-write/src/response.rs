@@ -85,7 +85,7 @@ fn written(headers: &HeaderMap, sent: RequestSummary) -> Option<Written> {
     }
     let exemplars = count(EXEMPLARS_WRITTEN).unwrap_or(0);
     let written = Counts { floats: floats.unwrap_or(0), histograms: histograms.unwrap_or(0), exemplars };
-    Some(Written { any: written.samples() > 0, refused: sent.counts.without(written) })
+    Some(Written { any: written.samples() > 0 || sent.counts.samples() == 0, refused: sent.counts.without(written) })
 }
 
 /// Parses the `Retry-After` header, which holds seconds or a date. A date in the past is ignored.

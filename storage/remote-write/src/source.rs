@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use pharos_model::{Exemplar, FloatHistogram, PartitionId, TenantId, TimeRange, TimestampMs};
+use pharos_model::{FloatHistogram, PartitionId, TenantId, TimeRange, TimestampMs};
 
-use crate::position::{Behind, Position, Recipient, Record, Verdict};
+use crate::position::{Behind, DueExemplars, Position, Recipient, Record, Verdict};
 
 /// An error that prevents a partition from being sent for the time being.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -47,8 +47,8 @@ pub trait Source: fmt::Debug + Send + Sync {
     /// Returns the timestamp of the tenant's newest sample.
     fn newest_ms(&self, partition: PartitionId, tenant: &TenantId) -> Option<TimestampMs>;
 
-    /// Returns the tenant's newest exemplars.
-    fn exemplars<'a>(&'a self, partition: PartitionId, tenant: &'a TenantId) -> BoxFuture<'a, Vec<SeriesExemplars>>;
+    /// Returns the exemplars to send to a destination with the samples of `round`.
+    fn exemplars(&self, partition: PartitionId, of: &Recipient, round: &Position) -> DueExemplars;
 
     /// Commits a record to the partition's Raft log.
     fn write(&self, partition: PartitionId, record: Record) -> BoxFuture<'_, Result<Verdict, SourceError>>;
@@ -62,14 +62,6 @@ pub trait Source: fmt::Debug + Send + Sync {
         range: TimeRange,
         metrics: &'a [String],
     ) -> BoxFuture<'a, Result<Box<dyn Selection>, SourceError>>;
-}
-
-/// The exemplars of one series, in strictly ascending time order.
-#[derive(Clone, Debug, PartialEq)]
-pub struct SeriesExemplars {
-    /// The labels in their canonical encoding.
-    pub labels: Vec<u8>,
-    pub exemplars: Vec<Exemplar>,
 }
 
 /// A point-in-time view of a partition's samples.

@@ -18,8 +18,8 @@ use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
 
 use crate::clients::Clients;
 use crate::destination::Destination;
-use crate::position::{Behind, Position, Positions, Recipient, Record, Verdict};
-use crate::source::{Selection, SeriesBatch, SeriesExemplars, SeriesSamples, Source, SourceError};
+use crate::position::{Behind, DueExemplars, Position, Positions, Recipient, Record, Verdict};
+use crate::source::{Selection, SeriesBatch, SeriesSamples, Source, SourceError};
 
 /// The samples of each series, keyed by canonical labels.
 pub(crate) type Samples = BTreeMap<Vec<u8>, BTreeMap<TimestampMs, u64>>;
@@ -115,8 +115,8 @@ impl Source for Memory {
         partition.samples.values().filter_map(|samples| samples.keys().next_back().copied()).max()
     }
 
-    fn exemplars<'a>(&'a self, _: PartitionId, _: &'a TenantId) -> BoxFuture<'a, Vec<SeriesExemplars>> {
-        Box::pin(async move { Vec::new() })
+    fn exemplars(&self, partition: PartitionId, of: &Recipient, round: &Position) -> DueExemplars {
+        self.partition(partition).lock().positions.due_exemplars(of, round)
     }
 
     fn write(&self, partition: PartitionId, record: Record) -> BoxFuture<'_, Result<Verdict, SourceError>> {

@@ -125,10 +125,13 @@ fn fingerprint(series: SeriesRef, exemplar: &Exemplar) -> u64 {
 impl Head {
     /// Stores an exemplar if its series is in the head. Returns whether it was stored.
     pub(super) fn append_exemplar(&mut self, exemplar: &SeriesExemplar, late: LateExemplars) -> bool {
-        match self.index.find(exemplar.series.as_bytes()) {
-            Some(slot) => self.exemplars.push(self.series_at(slot), &exemplar.exemplar, late),
-            None => false,
+        let Some(slot) = self.index.find(exemplar.series.as_bytes()) else { return false };
+        let is_stored = self.exemplars.push(self.series_at(slot), &exemplar.exemplar, late);
+        if is_stored {
+            let newest_ms = self.series[slot.0 as usize].chunk.newest_ts();
+            self.watermark.note_exemplar(exemplar, newest_ms);
         }
+        is_stored
     }
 
     /// Returns the exemplars in `range` of the series that satisfy any of the matcher sets, ordered by labels.

@@ -70,8 +70,10 @@ impl Partition {
         let response = self.apply_decoded(command, state, others_bytes);
         let behind = watched.and_then(|tenant| {
             let numbers = state.head_numbers(&tenant);
+            let exemplars: Vec<_> = numbers.flat_map(|number| state.head_at(number).0.take_noted_exemplars()).collect();
+            let numbers = state.head_numbers(&tenant);
             let samples: Vec<_> = numbers.flat_map(|number| state.head_at(number).0.take_behind_watermark()).collect();
-            (!samples.is_empty()).then_some(BehindWatermark { tenant, samples })
+            (!samples.is_empty() || !exemplars.is_empty()).then_some(BehindWatermark { tenant, samples, exemplars })
         });
 
         if has_ceiling && head_bytes.is_none() {

@@ -179,7 +179,7 @@ fn samples_behind_a_watermark_are_named_once_they_are_taken() {
     let take = |samples: &[(usize, i64)]| partition.apply_above(&append(samples), |_| 100).1;
     let named = |samples: &[(usize, i64)]| {
         let samples = samples.iter().map(|(i, ts)| (labels(*i).as_bytes().to_vec(), *ts)).collect();
-        Some(BehindWatermark { tenant: tenant(), samples })
+        Some(BehindWatermark { tenant: tenant(), samples, exemplars: Vec::new() })
     };
     assert_eq!(take(&[(0, 101), (1, 200)]), None);
     assert_eq!(take(&[(0, 50), (2, 100), (1, 300)]), named(&[(0, 50), (2, 100)]));

@@ -18,7 +18,8 @@ use crate::fence::{self, EraEnd, Refusal};
 fn open(dir: &Path) -> (Arc<PartitionStateMachine>, Option<Bytes>) {
     let metrics = partition::Metrics::register(&Registry::new()).unwrap();
     let opened = Partition::open(dir, Arc::new(Disk), PartitionOptions::default(), &metrics).unwrap();
-    let (machine, raft_state) = PartitionStateMachine::open(Arc::new(opened.partition), opened.raft_state).unwrap();
+    let (machine, raft_state) =
+        PartitionStateMachine::open(Arc::new(opened.partition), opened.raft_state, ExemplarRoom::default()).unwrap();
     (Arc::new(machine), raft_state)
 }
 

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::{RecordKind, TenantId, TimeRange};
 
-use super::{Behind, Change, Position, Positions, Recipient, Record};
+use super::{Behind, Change, Position, Positions, Progress, Recipient, Record};
 
 const BEGIN: u8 = 0;
 const NEXT: u8 = 1;
@@ -71,7 +71,7 @@ impl Positions {
     /// Encodes the sending progress of all destinations. The result is empty if there are no destinations.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for (recipient, position) in &*self.0.lock() {
+        for (recipient, position) in &self.0.lock().positions {
             let Position { round, sent_ms, watermark_ms, resend, behind } = position;
             recipient.put(&mut out);
             put_varint(&mut out, *round);
@@ -97,7 +97,7 @@ impl Positions {
             };
             positions.insert(recipient, position);
         }
-        Ok(Self(Mutex::new(positions)))
+        Ok(Self(Mutex::new(Progress { positions, ..Progress::default() })))
     }
 }
 

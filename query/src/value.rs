@@ -37,6 +37,17 @@ pub struct Series {
     pub labels: LabelSet,
     pub samples: Vec<Sample>,
     pub histograms: Vec<HistogramSample>,
+    /// The timestamp and the start timestamp of each sample that has one, in ascending time order. Only the raw samples
+    /// of remote read have them.
+    pub start_timestamps: Vec<(TimestampMs, TimestampMs)>,
+}
+
+impl Series {
+    /// Returns the start timestamp of the sample at `ts`, or 0 if it has none.
+    pub(crate) fn start_of(&self, ts: TimestampMs) -> TimestampMs {
+        let known = &self.start_timestamps;
+        known.binary_search_by_key(&ts, |known| known.0).map_or(0, |at| known[at].1)
+    }
 }
 
 /// A native histogram with its timestamp.

@@ -181,9 +181,10 @@ fn read_all<'a>(
 }
 
 fn series_of(series: pharos_remote_read::Series) -> Series {
-    let pharos_remote_read::Series { labels, samples, histograms } = series;
+    let pharos_remote_read::Series { labels, samples, histograms, mut start_timestamps } = series;
+    start_timestamps.sort_unstable();
     let histograms = histograms.into_iter().map(|(ts, histogram)| HistogramSample { ts, histogram }).collect();
-    Series { labels, samples, histograms }
+    Series { labels, samples, histograms, start_timestamps }
 }
 
 /// Charges remote data to the memory of a query.

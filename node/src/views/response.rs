@@ -171,7 +171,7 @@ fn series_of(element: Element) -> Result<Series, String> {
         };
         histograms.push(HistogramSample { ts: ms(at), histogram: Arc::new(histogram) });
     }
-    Ok(Series { labels, samples, histograms })
+    Ok(Series { labels, samples, histograms, ..Series::default() })
 }
 
 #[cfg(test)]

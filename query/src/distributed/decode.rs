@@ -133,6 +133,7 @@ mod tests {
             labels: LabelSet::from_pairs([("a", "b")]),
             samples: vec![Sample { ts: -1, value: 0.5 }],
             histograms: vec![HistogramSample { ts: 1, histogram: Arc::new(histogram) }],
+            ..Series::default()
         };
         found.push(tagged(4, series.to_bytes()));
         found.sort();

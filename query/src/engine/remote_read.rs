@@ -114,7 +114,9 @@ impl QueryRun<'_> {
             selection: Default::default(),
             lookback_ms: RawRange::WITH_MARKERS,
         };
-        let selector = Selector { matchers: selector.matchers.clone(), shift: TimeShift::default() };
+        // A fixed time asks for the start timestamps.
+        let shift = TimeShift { offset_ms: 0, at: self.settings().use_start_timestamps.then_some(end_ms) };
+        let selector = Selector { matchers: selector.matchers.clone(), shift };
         let query = Query::Raw { selector, range, span: Span { start: 0, end: 0 } };
         let lowered = Lowered { query, annotations: Vec::new() };
 

@@ -115,7 +115,7 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
                 }
                 None => {
                     positions.insert(labels.clone(), series.len());
-                    series.push(Series { labels, samples, histograms: histograms.collect() });
+                    series.push(Series { labels, samples, histograms: histograms.collect(), ..Series::default() });
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use pharos_model::{Matcher, TenantId, TimeRange};
 use pharos_promql::Span;
-use pharos_promql::ast::{Expr, ExprKind, MatrixSelector, VectorSelector};
+use pharos_promql::ast::{AtModifier, Expr, ExprKind, MatrixSelector, VectorSelector};
 use pharos_promql::duration::DurationValue;
 
 use super::{Engine, Expression, QueryOptions, Times};
@@ -10,7 +10,8 @@ use crate::error::QueryError;
 use crate::value::QueryOutcome;
 
 impl Engine {
-    /// Returns a matrix of the samples of all matching series, including staleness markers.
+    /// Returns a matrix of the samples of all matching series, including staleness markers. It has their start
+    /// timestamps if `options` asks for them.
     ///
     /// Unlike in a PromQL selector, the matchers may match every series. No sample limit applies, only the memory
     /// limit. `range` must not be empty.
@@ -34,7 +35,8 @@ pub(super) fn raw_query(matchers: Vec<Matcher>, range: TimeRange, options: Query
         name: None,
         matchers,
         offset: DurationValue::ZERO,
-        at: None,
+        // A fixed time asks for the start timestamps.
+        at: (options.use_start_timestamps == Some(true)).then_some(AtModifier::End),
         anchored: false,
         smoothed: false,
         bypass_empty_matcher_check: true,

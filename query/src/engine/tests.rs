@@ -80,7 +80,7 @@ fn each_type_of_expression_has_its_value() {
         [Series {
             labels: LabelSet::empty(),
             samples: (0..=10).map(|k| Sample { ts: k * 10_000, value: 7.0 }).collect(),
-            histograms: Vec::new(),
+            ..Series::default()
         }]
     );
 }

@@ -18,7 +18,7 @@ use crate::error::QueryError;
 use crate::error::fail;
 use crate::functions::{Grid, HistogramSamples, RangeWindow, Samples, Selection, StepWriter};
 use crate::plan::{Op, RawRange, Selector};
-use crate::source::{SampleColumns, SelectRequest, SeriesBatch};
+use crate::source::{SampleColumns, SelectRequest, SeriesBatch, SeriesSamples};
 use crate::value::{HistogramSample, Series};
 use crate::wire::WireFormat;
 
@@ -37,16 +37,23 @@ fn with_markers(window: &RangeWindow) -> bool {
     window.selection == Selection::Plain && window.lookback_ms == RawRange::WITH_MARKERS
 }
 
+/// Returns whether a window includes start timestamps. A caller asks for them by fixing the time of a window with
+/// markers, which changes nothing else. Nodes of release 0.3.0 therefore neither refuse the request nor make it.
+fn with_starts(window: &RangeWindow) -> bool {
+    with_markers(window) && window.at_ms.is_some()
+}
+
 /// Returns the select request for a range selector evaluated at `at`.
 pub fn raw_request(selector: &Selector, range: RawRange, at: TimestampMs, tenant: &TenantId) -> SelectRequest {
-    let range = window_of(selector, range).read_range(&Grid::instant(at));
+    let window = window_of(selector, range);
+    let range = window.read_range(&Grid::instant(at));
     SelectRequest {
         tenant: tenant.clone(),
         matchers: selector.matchers.clone(),
         range,
         newest_only: false,
         totals_only: false,
-        start_timestamps: false,
+        start_timestamps: with_starts(&window),
         downsampling: None,
     }
 }
@@ -73,7 +80,8 @@ pub fn unpack(mut rows: RowBuffer, query: &QueryContext) -> Result<Vec<Series>> 
             let series =
                 Series::from_bytes(row.labels).map_err(|error| fail(QueryError::Internal(error.to_string())))?;
             let histograms = series.histograms.iter().map(|sample| sample.histogram.size_bytes());
-            memory.try_grow(size_of_val(series.samples.as_slice()) + histograms.sum::<usize>())?;
+            let starts = size_of_val(series.start_timestamps.as_slice());
+            memory.try_grow(size_of_val(series.samples.as_slice()) + starts + histograms.sum::<usize>())?;
             query.reserve_samples(weight(&series))?;
             list.push(series);
         }
@@ -143,7 +151,9 @@ impl Reader {
                 continue;
             }
 
-            let series = Series { labels: LabelSet::from_canonical_trusted(batch.label_bytes(i)), samples, histograms };
+            let labels = LabelSet::from_canonical_trusted(batch.label_bytes(i));
+            let start_timestamps = if with_starts(&self.window) { known_starts(raw) } else { Vec::new() };
+            let series = Series { labels, samples, histograms, start_timestamps };
             self.call.count_read(weight(&series));
             query.reserve_samples(weight(&series))?;
             let Ok(()) = output.builder()?.push_with(&series.to_bytes(), false, |mut row: StepWriter<'_>| {
@@ -155,6 +165,14 @@ impl Reader {
 
         output.finish()
     }
+}
+
+fn known_starts(raw: SeriesSamples<'_>) -> Vec<(TimestampMs, TimestampMs)> {
+    let floats = raw.floats.ts.iter().zip(raw.float_start_ts);
+    let all = floats.chain(raw.histograms.ts.iter().zip(raw.histograms.start_ts));
+    let mut known: Vec<_> = all.map(|(ts, start)| (*ts, *start)).filter(|(_, start)| *start != 0).collect();
+    known.sort_unstable();
+    known
 }
 
 /// Returns the float samples in the left-open window. With `anchored` or `smoothed`, a sample is added on each

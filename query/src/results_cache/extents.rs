@@ -133,6 +133,7 @@ pub fn cut(extent: &Extent, steps: Steps) -> Extent {
             labels: series.labels.clone(),
             samples: series.samples[floats].to_vec(),
             histograms: series.histograms[histograms].to_vec(),
+            ..Series::default()
         })
     };
     Extent { steps, series: Arc::new(extent.series.iter().filter_map(cut_one).collect()) }
@@ -193,7 +194,7 @@ mod tests {
         let series = series.iter().map(|(name, times)| Series {
             labels: LabelSet::from_pairs([("s", name)]),
             samples: times.iter().map(|ts| Sample { ts: *ts, value: *ts as f64 }).collect(),
-            histograms: Vec::new(),
+            ..Series::default()
         });
         Extent { steps: steps(first_ms, last_ms), series: Arc::new(series.collect()) }
     }

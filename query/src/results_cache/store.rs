@@ -133,7 +133,7 @@ mod tests {
 
     fn entry(samples: usize) -> Entry {
         let samples = (0..samples as i64).map(|at| Sample { ts: at * 10, value: 1.0 }).collect();
-        let series = vec![Series { labels: LabelSet::empty(), samples, histograms: Vec::new() }];
+        let series = vec![Series { labels: LabelSet::empty(), samples, ..Series::default() }];
         let steps = Steps { first_ms: 0, last_ms: 10, step_ms: 10 };
         Entry {
             basis: DataVersion::Here(Revision::Whole(0)),

@@ -107,7 +107,7 @@ fn columns(mut parts: Vec<Series>) -> SampleColumns {
         series.samples.is_sorted_by(|a, b| a.ts < b.ts) && series.histograms.is_sorted_by(|a, b| a.ts < b.ts)
     };
     match parts.pop() {
-        Some(only) if parts.is_empty() && is_ordered(&only) => SampleColumns {
+        Some(only) if parts.is_empty() && only.start_timestamps.is_empty() && is_ordered(&only) => SampleColumns {
             ts: only.samples.iter().map(|sample| sample.ts).collect(),
             values: only.samples.iter().map(|sample| sample.value).collect(),
             histogram_ts: only.histograms.iter().map(|sample| sample.ts).collect(),
@@ -121,25 +121,28 @@ fn columns(mut parts: Vec<Series>) -> SampleColumns {
     }
 }
 
-/// A sample and the index of the store that it came from.
-type StoreSample = (TimestampMs, usize, Point);
+/// A sample with the index of the store that it came from, and its start timestamp.
+type StoreSample = (TimestampMs, usize, Point, TimestampMs);
 
 fn merged_columns(parts: Vec<Series>) -> SampleColumns {
     let mut samples: Vec<StoreSample> = Vec::new();
-    for (store, series) in parts.into_iter().enumerate() {
-        samples.extend(series.samples.into_iter().map(|own| (own.ts, store, Point::Float(own.value))));
-        samples.extend(series.histograms.into_iter().map(|own| (own.ts, store, Point::Histogram(own.histogram))));
+    for (store, series) in parts.iter().enumerate() {
+        let floats = series.samples.iter().map(|own| (own.ts, Point::Float(own.value)));
+        let histograms = series.histograms.iter().map(|own| (own.ts, Point::Histogram(Arc::clone(&own.histogram))));
+        samples.extend(floats.chain(histograms).map(|(ts, point)| (ts, store, point, series.start_of(ts))));
     }
-    samples.sort_by_key(|(ts, store, _)| (*ts, *store));
+    let has_starts = parts.into_iter().any(|series| !series.start_timestamps.is_empty());
+    samples.sort_by_key(|(ts, store, ..)| (*ts, *store));
     samples.dedup_by_key(|(ts, ..)| *ts);
 
     let mut columns = SampleColumns::default();
     let mut before = None;
-    for (ts, store, point) in samples {
+    for (ts, store, point, start_ts) in samples {
         match point {
             Point::Float(value) => {
                 columns.ts.push(ts);
                 columns.values.push(value);
+                columns.start_ts.extend(has_starts.then_some(start_ts));
             }
             Point::Histogram(mut histogram) => {
                 // A reset hint is valid only relative to the previous sample from the same store.
@@ -149,6 +152,7 @@ fn merged_columns(parts: Vec<Series>) -> SampleColumns {
                 }
                 columns.histogram_ts.push(ts);
                 columns.histograms.push(histogram);
+                columns.histogram_start_ts.extend(has_starts.then_some(start_ts));
             }
         }
         before = Some(store);
@@ -166,7 +170,7 @@ mod tests {
 
     fn series(name: &str, samples: &[(i64, f64)]) -> Series {
         let samples = samples.iter().map(|(ts, value)| Sample { ts: *ts, value: *value }).collect();
-        Series { labels: LabelSet::from_pairs([("__name__", name)]), samples, histograms: Vec::new() }
+        Series { labels: LabelSet::from_pairs([("__name__", name)]), samples, ..Series::default() }
     }
 
     #[test]

@@ -27,11 +27,11 @@ impl RemoteScope<'_> {
     }
 
     fn series(self, remote: Series) -> Option<Series> {
-        let Series { labels, mut samples, mut histograms } = remote;
+        let Series { labels, mut samples, mut histograms, start_timestamps } = remote;
         let oldest_ms = self.scope.oldest_ms.get(&self.part.tenant).copied().unwrap_or(TimestampMs::MIN);
         samples.retain(|sample| sample.ts >= oldest_ms);
         histograms.retain(|sample| sample.ts >= oldest_ms);
-        Some(Series { labels: self.labels(labels)?, samples, histograms })
+        Some(Series { labels: self.labels(labels)?, samples, histograms, start_timestamps })
     }
 }
 

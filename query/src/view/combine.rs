@@ -135,7 +135,7 @@ mod tests {
 
     fn series(job: &str, times: &[TimestampMs]) -> Series {
         let samples = times.iter().map(|ts| Sample { ts: *ts, value: 1.0 }).collect();
-        Series { labels: LabelSet::from_pairs([("job", job)]), samples, histograms: Vec::new() }
+        Series { labels: LabelSet::from_pairs([("job", job)]), samples, ..Series::default() }
     }
 
     #[test]

@@ -44,7 +44,28 @@ impl WireFormat for FunctionAnnotation {
     }
 }
 
-wire_struct!(Series { labels, samples, histograms });
+/// A series ends its message, so it can leave out the start timestamps if there are none.
+impl WireFormat for Series {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let Self { labels, samples, histograms, start_timestamps } = self;
+        labels.encode(out);
+        samples.encode(out);
+        histograms.encode(out);
+        if !start_timestamps.is_empty() {
+            start_timestamps.encode(out);
+        }
+    }
+
+    fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
+        Ok(Self {
+            labels: WireFormat::decode(bytes)?,
+            samples: WireFormat::decode(bytes)?,
+            histograms: WireFormat::decode(bytes)?,
+            start_timestamps: if bytes.is_empty() { Vec::new() } else { WireFormat::decode(bytes)? },
+        })
+    }
+}
+
 wire_struct!(Sample { ts, value });
 wire_struct!(HistogramSample { ts, histogram });
 wire_struct!(FloatHistogram {

@@ -168,7 +168,7 @@ impl RemoteSource for Prometheus {
             };
             let series = list.into_iter().map(|(labels, points)| {
                 let samples = points.into_iter().map(|(ts, value)| Sample { ts, value }).collect();
-                Series { labels, samples, histograms: Vec::new() }
+                Series { labels, samples, ..Series::default() }
             });
             Ok(SourceResponse { series: series.collect(), ..SourceResponse::default() })
         })

@@ -421,6 +421,7 @@ mod tests {
             labels: LabelSet::from_pairs([("job", job)]),
             samples: samples.clone(),
             histograms: histograms.clone(),
+            ..Series::default()
         };
         let long = outcome(Value::Matrix(vec![series("a"), series("b")]));
         let pieces: Vec<_> = Pieces::new(long.clone(), StatsDetail::None).collect();

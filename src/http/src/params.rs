@@ -11,6 +11,7 @@ use http::{Method, header};
 use pharos_ingest::receive::RequestMemory;
 use pharos_model::{Matcher, TimeRange, TimestampMs, duration, number};
 use pharos_promql::ParserOptions;
+use pharos_query::engine::START_TIMESTAMPS_HEADER;
 
 use super::error::ApiError;
 use super::long_query;
@@ -229,6 +230,16 @@ fn parse_duration_ms(text: &str) -> Result<i64, String> {
         return Ok(ms as i64);
     }
     duration::parse_ms(text).map_err(|_| format!("cannot parse {quoted} to a valid duration"))
+}
+
+pub(crate) fn use_start_timestamps(headers: &http::HeaderMap) -> Result<Option<bool>, ApiError> {
+    let Some(value) = headers.get(START_TIMESTAMPS_HEADER).filter(|value| !value.is_empty()) else { return Ok(None) };
+    match value.to_str().ok().and_then(parse_bool) {
+        Some(is_used) => Ok(Some(is_used)),
+        None => Err(ApiError::bad_data(format!(
+            "error parsing X-Prometheus-Use-Start-Timestamps header: {value:?} is neither true nor false"
+        ))),
+    }
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ use prost::Message;
 use super::body::BodyError;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
+use super::params::use_start_timestamps;
 use super::patterns;
 use super::read_scope::{Scope, about_missing_tenants};
 use super::warning_header::warning_headers;
@@ -105,9 +106,17 @@ async fn respond(
     warnings.extend(app.observe_read(&scope, Reader::RemoteRead, request.queries.iter().map(|query| &query.matchers)));
     let warnings = warning_headers(&warnings, &notes);
 
+    let options = QueryOptions {
+        read_path: read_path.to_owned(),
+        scope: Some(scope.clone()),
+        is_unobserved: true,
+        // The header lets a reader that knows only the older chunk encodings do without them.
+        use_start_timestamps: Some(use_start_timestamps(headers)?.unwrap_or(app.flags.feature("st-storage"))),
+        ..QueryOptions::default()
+    };
     let mut outcomes = Vec::with_capacity(request.queries.len());
     for selection in request.queries {
-        outcomes.push(select(app, &scope, read_path, selection).await?);
+        outcomes.push(select(app, &scope, options.clone(), selection).await?);
     }
 
     let response = match request.response_type {
@@ -123,7 +132,12 @@ struct Selected {
     memory: Box<dyn Send>,
 }
 
-async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Selection) -> Result<Selected, ApiError> {
+async fn select(
+    app: &App,
+    scope: &ReadScope,
+    options: QueryOptions,
+    selection: Selection,
+) -> Result<Selected, ApiError> {
     let Selection { matchers, range, only_labels } = selection;
     if range.is_empty() {
         return Ok(Selected { series: Vec::new(), memory: Box::new(()) });
@@ -144,12 +158,6 @@ async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Select
         return Ok(Selected { series, memory: Box::new(memory) });
     }
 
-    let options = QueryOptions {
-        read_path: read_path.to_owned(),
-        scope: Some(scope.clone()),
-        is_unobserved: true,
-        ..QueryOptions::default()
-    };
     let QueryOutcome { value, memory, .. } =
         app.engine.samples(scope.first(), matchers, range, options).await.map_err(|it| app.node.counted(it))?;
     let Value::Matrix(series) = value else { unreachable!("samples are a matrix") };

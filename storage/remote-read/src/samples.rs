@@ -20,6 +20,7 @@ pub(crate) fn of_message(series: TimeSeries, without: &[String]) -> Series {
         labels: labels(&series.labels, without),
         samples: series.samples.iter().map(|sample| Sample { ts: sample.timestamp, value: sample.value }).collect(),
         histograms: series.histograms.into_iter().map(|own| (own.timestamp, Arc::new(histogram(own)))).collect(),
+        start_timestamps: Vec::new(),
     }
 }
 
@@ -27,10 +28,17 @@ pub(crate) fn of_message(series: TimeSeries, without: &[String]) -> Series {
 pub(crate) fn add_chunks(series: &mut Series, from: &ChunkedSeries, range: TimeRange) -> Result<(), ChunkError> {
     for chunk in &from.chunks {
         let encoding = u8::try_from(chunk.r#type).unwrap_or(u8::MAX);
-        chunk::decode(encoding, &chunk.data, |sample| match sample.value {
-            _ if !range.contains(sample.ts) => {}
-            Value::Float(value) => series.samples.push(Sample { ts: sample.ts, value }),
-            Value::Histogram(histogram) => series.histograms.push((sample.ts, Arc::new(histogram))),
+        chunk::decode(encoding, &chunk.data, |sample| {
+            if !range.contains(sample.ts) {
+                return;
+            }
+            if sample.start_ms != 0 {
+                series.start_timestamps.push((sample.ts, sample.start_ms));
+            }
+            match sample.value {
+                Value::Float(value) => series.samples.push(Sample { ts: sample.ts, value }),
+                Value::Histogram(histogram) => series.histograms.push((sample.ts, Arc::new(histogram))),
+            }
         })?;
     }
     Ok(())

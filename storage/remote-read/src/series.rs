@@ -10,6 +10,8 @@ pub struct Series {
     pub labels: LabelSet,
     pub samples: Vec<Sample>,
     pub histograms: Vec<(TimestampMs, Arc<FloatHistogram>)>,
+    /// The timestamp and the start timestamp of each sample that has one. Only chunks can carry them.
+    pub start_timestamps: Vec<(TimestampMs, TimestampMs)>,
 }
 
 impl Series {
@@ -19,6 +21,7 @@ impl Series {
         size_of::<Self>()
             + self.labels.as_bytes().len()
             + size_of_val(self.samples.as_slice())
+            + size_of_val(self.start_timestamps.as_slice())
             + self.histograms.iter().map(histogram).sum::<usize>()
     }
 }

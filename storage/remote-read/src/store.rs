@@ -230,6 +230,7 @@ async fn streamed(
                 Some(last) => {
                     last.samples.append(&mut series.samples);
                     last.histograms.append(&mut series.histograms);
+                    last.start_timestamps.append(&mut series.start_timestamps);
                 }
                 None => all.push(series),
             }

@@ -73,7 +73,7 @@ fn labels(pairs: &[(&str, &str)]) -> Vec<Label> {
 
 fn up(job: &str, samples: &[(i64, f64)]) -> Series {
     let samples = samples.iter().map(|(ts, value)| Sample { ts: *ts, value: *value }).collect();
-    Series { labels: LabelSet::from_pairs([("__name__", "up"), ("job", job)]), samples, histograms: Vec::new() }
+    Series { labels: LabelSet::from_pairs([("__name__", "up"), ("job", job)]), samples, ..Series::default() }
 }
 
 /// Builds a frame with one single-sample chunk per timestamp. Prometheus' chunk encoding is simple to write for a

@@ -1,5 +1,4 @@
-//! Decodes and encodes chunks. Every encoding of Prometheus 3.16 can be decoded, but only those that earlier versions
-//! also read are written.
+//! Decodes and encodes chunks. Every encoding of Prometheus 3.17 can be decoded.
 
 mod encode;
 pub use encode::{EncodedChunk, Encoding, SeriesSamples, encode};

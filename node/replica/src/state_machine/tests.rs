@@ -297,7 +297,7 @@ fn only_samples_that_are_not_deleted_are_beyond_the_end_of_an_era() {
     let end = fence::end_era(EraEnd { era: 0, at_ms: 200 });
     assert_eq!(end, &b"\x97\x00\x90\x03"[..]);
     let matchers = [pharos_model::Matcher::equal("__name__", "m")];
-    let range = pharos_model::TimeRange::new(800, 1000);
+    let range = TimeRange::new(800, 1000);
     let deletion = record::delete_and_remove_series(&TenantId::anonymous(), &matchers, range).unwrap();
     let responses = machine.apply(&[sample(100), sample(900), end.clone(), deletion, end]);
     assert_eq!([2, 4].map(|at| fence::tenant_beyond_end(&responses[at])), [Some("anonymous".to_owned()), None]);

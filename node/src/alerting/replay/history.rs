@@ -177,7 +177,7 @@ fn range_error(error: QueryError) -> ReplayError {
     }
 }
 
-fn in_time_order(Series { labels, samples, histograms }: Series) -> OutputSeries {
+fn in_time_order(Series { labels, samples, histograms, .. }: Series) -> OutputSeries {
     let floats = samples.into_iter().map(|sample| (sample.ts, Point::Float(sample.value)));
     let histograms = histograms.into_iter().map(|sample| (sample.ts, Point::Histogram(sample.histogram)));
     let mut samples: Vec<_> = floats.chain(histograms).collect();
@@ -190,7 +190,7 @@ fn by_step(outcome: QueryOutcome, steps: Steps) -> Result<RangeResult, ReplayErr
     let mut at_steps = vec![Vec::new(); steps.count];
     match outcome.value {
         Value::Matrix(matrix) if steps.count > 1 => {
-            for Series { labels, samples, histograms } in matrix {
+            for Series { labels, samples, histograms, .. } in matrix {
                 let floats = samples.into_iter().map(|sample| (sample.ts, Point::Float(sample.value)));
                 let histograms = histograms.into_iter().map(|sample| (sample.ts, Point::Histogram(sample.histogram)));
                 for (ts, point) in floats.chain(histograms) {

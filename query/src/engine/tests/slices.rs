@@ -32,7 +32,7 @@ fn expected() -> Value {
     let series = ["a", "b"].map(|workload| Series {
         labels: LabelSet::from_pairs([("workload", workload)]),
         samples: samples(),
-        histograms: Vec::new(),
+        ..Series::default()
     });
     Value::Matrix(series.into())
 }

@@ -229,6 +229,8 @@ async fn write(
                 values: samples.values,
                 histogram_ts: samples.histogram_ts,
                 histograms: samples.histograms,
+                // Older readers would refuse a block with start timestamps.
+                start_timestamps: &[],
             };
             block.append(&labels, samples)?;
         }

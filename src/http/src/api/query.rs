@@ -12,7 +12,7 @@ use pharos_node::json::StatsDetail;
 use pharos_node::views::{Found, LookupKind, ViewLookup};
 use pharos_node::{App, IndexRequest};
 use pharos_promql::ast::Expr;
-use pharos_query::engine::{QueryRange, Reader, START_TIMESTAMPS_HEADER};
+use pharos_query::engine::{QueryRange, Reader};
 use pharos_query::resolution::{Resolution, UnknownResolution};
 use pharos_query::{QueryOptions, QueryOutcome, Value, Warning};
 use pharos_remote_read::PATH_HEADER;
@@ -22,7 +22,7 @@ use pharos_write::tenant_limits::{CheckedQuery, spellings};
 use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
 use super::super::json;
-use super::super::params::{Params, parse_bool};
+use super::super::params::{Params, use_start_timestamps};
 use super::super::patterns::parse_params;
 use super::super::request_origin::RequestOrigin;
 use super::partial::{allows_partial, completeness, evaluate, uncached_if_partial};
@@ -181,16 +181,6 @@ pub(super) fn resolution(app: &App, params: &Params) -> Result<Resolution, ApiEr
     let given = ["resolution", "max_source_resolution"].into_iter().find_map(|name| Some((name, params.get(name)?)));
     let Some((name, text)) = given else { return Ok(app.flags.query_resolution) };
     text.parse().map_err(|error: UnknownResolution| ApiError::invalid_parameter(name, error))
-}
-
-fn use_start_timestamps(headers: &HeaderMap) -> Result<Option<bool>, ApiError> {
-    let Some(value) = headers.get(START_TIMESTAMPS_HEADER).filter(|value| !value.is_empty()) else { return Ok(None) };
-    match value.to_str().ok().and_then(parse_bool) {
-        Some(is_used) => Ok(Some(is_used)),
-        None => Err(ApiError::bad_data(format!(
-            "error parsing X-Prometheus-Use-Start-Timestamps header: {value:?} is neither true nor false"
-        ))),
-    }
 }
 
 fn is_no_store(headers: &HeaderMap) -> bool {

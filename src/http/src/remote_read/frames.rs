@@ -36,7 +36,13 @@ fn encode(series: &Series) -> Vec<EncodedChunk> {
     let (ts, values): (Vec<_>, Vec<_>) = series.samples.iter().map(|sample| (sample.ts, sample.value)).unzip();
     let histograms = series.histograms.iter().map(|sample| (sample.ts, Arc::clone(&sample.histogram)));
     let (histogram_ts, histograms): (Vec<_>, Vec<_>) = histograms.unzip();
-    let samples = SeriesSamples { ts: &ts, values: &values, histogram_ts: &histogram_ts, histograms: &histograms };
+    let samples = SeriesSamples {
+        ts: &ts,
+        values: &values,
+        histogram_ts: &histogram_ts,
+        histograms: &histograms,
+        start_timestamps: &series.start_timestamps,
+    };
     chunk::encode(samples).collect()
 }
 

@@ -1,14 +1,18 @@
-//! Encodes samples into chunks that every Prometheus can read: floats, and native histograms with float counts.
+//! Encodes samples into chunks: floats, and native histograms with float counts.
 //!
-//! The newer encodings with start timestamps are never written, because older readers do not support them.
+//! Only a chunk with start timestamps gets one of the newer encodings, because older readers do not support them.
 
 mod bits;
 mod floats;
 mod histograms;
+mod start_timestamps;
+mod xor2;
 
 use std::sync::Arc;
 
 use pharos_model::{FloatHistogram, TimestampMs};
+
+use start_timestamps::StartTimestamps;
 
 /// The maximum number of samples in a chunk. Thanos assumes roughly this many.
 const SAMPLES_MAX: usize = 120;
@@ -18,6 +22,8 @@ const SAMPLES_MAX: usize = 120;
 pub enum Encoding {
     Xor = 1,
     FloatHistogram = 3,
+    Xor2 = 4,
+    FloatHistogramWithStarts = 6,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +42,8 @@ pub struct SeriesSamples<'a> {
     pub values: &'a [f64],
     pub histogram_ts: &'a [TimestampMs],
     pub histograms: &'a [Arc<FloatHistogram>],
+    /// The timestamp and the start timestamp of each sample that has one, in ascending time order.
+    pub start_timestamps: &'a [(TimestampMs, TimestampMs)],
 }
 
 /// Encodes a series into chunks, in time order.
@@ -48,7 +56,11 @@ pub fn encode(mut rest: SeriesSamples<'_>) -> impl Iterator<Item = EncodedChunk>
             let run = rest.ts.iter().take(SAMPLES_MAX).take_while(|ts| is_before(**ts, histogram)).count();
             let ts = split_off(&mut rest.ts, run);
             let values = split_off(&mut rest.values, run);
-            return Some(EncodedChunk::new(Encoding::Xor, ts, floats::encode(ts, values)));
+            let starts = starts_of(ts, rest.start_timestamps);
+            return Some(match StartTimestamps::new(ts, &starts) {
+                Some(starts) => EncodedChunk::new(Encoding::Xor2, ts, xor2::encode(ts, values, &starts)),
+                None => EncodedChunk::new(Encoding::Xor, ts, floats::encode(ts, values)),
+            });
         }
         histogram?;
         let before = rest.histogram_ts.iter().take(SAMPLES_MAX).take_while(|ts| is_before(**ts, float)).count();
@@ -56,8 +68,16 @@ pub fn encode(mut rest: SeriesSamples<'_>) -> impl Iterator<Item = EncodedChunk>
         let run = histograms::run(&rest.histograms[..before.max(1)]);
         let ts = split_off(&mut rest.histogram_ts, run);
         let histograms = split_off(&mut rest.histograms, run);
-        Some(EncodedChunk::new(Encoding::FloatHistogram, ts, histograms::encode(ts, histograms)))
+        let starts = starts_of(ts, rest.start_timestamps);
+        let starts = StartTimestamps::new(ts, &starts);
+        let encoding = if starts.is_some() { Encoding::FloatHistogramWithStarts } else { Encoding::FloatHistogram };
+        Some(EncodedChunk::new(encoding, ts, histograms::encode(ts, histograms, starts.as_ref())))
     })
+}
+
+/// Returns the start timestamp of each sample, or 0 if it has none.
+fn starts_of(ts: &[TimestampMs], known: &[(TimestampMs, TimestampMs)]) -> Vec<TimestampMs> {
+    ts.iter().map(|ts| known.binary_search_by_key(ts, |known| known.0).map_or(0, |at| known[at].1)).collect()
 }
 
 impl EncodedChunk {

@@ -20,7 +20,7 @@ struct Columns {
 impl Columns {
     fn samples(&self) -> SeriesSamples<'_> {
         let Self { ts, values, histogram_ts, histograms } = self;
-        SeriesSamples { ts, values, histogram_ts, histograms }
+        SeriesSamples { ts, values, histogram_ts, histograms, start_timestamps: &[] }
     }
 }
 

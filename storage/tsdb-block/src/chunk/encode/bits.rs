@@ -98,24 +98,28 @@ impl XorFloat {
     }
 
     pub(super) fn put(&mut self, out: &mut BitWriter, value: f64) {
+        self.put_behind(out, value, [(0b10, 2), (0b11, 2)]);
+    }
+
+    /// Writes a value with the given prefixes and their lengths: one for the previous window, and one for a new window.
+    pub(super) fn put_behind(&mut self, out: &mut BitWriter, value: f64, [same, new]: [(u64, u32); 2]) {
         let difference = value.to_bits() ^ std::mem::replace(&mut self.before, value.to_bits());
         if difference == 0 {
             return out.put(0, 1);
         }
 
-        out.put(1, 1);
         // The count of leading zeros is capped, because it is stored in five bits.
         let leading = difference.leading_zeros().min(31);
         let trailing = difference.trailing_zeros();
         if let Some((before, behind)) = self.window.filter(|(before, behind)| leading >= *before && trailing >= *behind)
         {
-            out.put(0, 1);
+            out.put(same.0, same.1);
             return out.put(difference >> behind, 64 - before - behind);
         }
 
         self.window = Some((leading, trailing));
         let length = 64 - leading - trailing;
-        out.put(1, 1);
+        out.put(new.0, new.1);
         out.put(leading.into(), 5);
         // A length of 64 is written as 0, which is unambiguous because a non-zero XOR has at least one bit.
         out.put(length.into(), 6);

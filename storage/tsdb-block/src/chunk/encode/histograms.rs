@@ -8,6 +8,7 @@ use pharos_model::sample::is_stale;
 use pharos_model::{CounterResetHint, FloatHistogram, TimestampMs};
 
 use super::bits::{BitWriter, XorFloat};
+use super::start_timestamps::StartTimestamps;
 
 /// The exponents of the zero thresholds that are encoded in one byte.
 const EXPONENTS: std::ops::RangeInclusive<i32> = -242..=11;
@@ -38,22 +39,35 @@ fn can_share_chunk(before: &FloatHistogram, next: &FloatHistogram) -> bool {
 }
 
 /// Encodes a chunk. There must be at least one histogram, and all must belong to one `run`.
-pub(super) fn encode(ts: &[TimestampMs], histograms: &[Arc<FloatHistogram>]) -> Vec<u8> {
+pub(super) fn encode(
+    ts: &[TimestampMs],
+    histograms: &[Arc<FloatHistogram>],
+    starts: Option<&StartTimestamps<'_>>,
+) -> Vec<u8> {
     let first = &*histograms[0];
     let marker = is_stale(first.sum).then(|| FloatHistogram { sum: first.sum, ..FloatHistogram::default() });
     let layout = marker.as_ref().unwrap_or(first);
     let count = (ts.len() as u16).to_be_bytes();
-    let mut out = BitWriter::behind(&[count[0], count[1], header(layout.counter_reset_hint)]);
+    let reset = header(layout.counter_reset_hint);
+    let mut out = BitWriter::behind(&match starts {
+        Some(starts) => [reset | count[0], count[1], starts.header()],
+        None => [count[0], count[1], reset],
+    });
+    let put_start = |out: &mut BitWriter, i: usize| starts.iter().for_each(|starts| starts.put(out, i));
+
     put_layout(&mut out, layout);
     out.put_varbit(ts[0]);
     numbers(layout).for_each(|number| out.put_float(number));
+    put_start(&mut out, 0);
+
     let mut written: Vec<XorFloat> = numbers(layout).map(XorFloat::after).collect();
     let mut before = ts[0];
     let mut step = 0;
-    for (ts, histogram) in ts.iter().zip(histograms).skip(1) {
+    for (i, (ts, histogram)) in ts.iter().zip(histograms).enumerate().skip(1) {
         let next = ts.wrapping_sub(before);
         out.put_varbit(next.wrapping_sub(step));
         written.iter_mut().zip(numbers(histogram)).for_each(|(written, number)| written.put(&mut out, number));
+        put_start(&mut out, i);
         (before, step) = (*ts, next);
     }
     out.finish()

@@ -95,6 +95,7 @@ fn histograms_share_a_chunk_while_their_buckets_are_the_same() {
         values: &[1.0, stale_nan()],
         histogram_ts: &histogram_ts,
         histograms: &histograms,
+        start_timestamps: &[],
     };
     let chunks: Vec<_> = encode(samples).collect();
     let times: Vec<_> = chunks.iter().map(|chunk| (chunk.encoding, chunk.min_ts, chunk.max_ts)).collect();
@@ -163,4 +164,30 @@ fn chunks_are_those_of_prometheus() {
     let histogram_ts = [START, START + 15_000, START + 30_001];
     let samples = SeriesSamples { histogram_ts: &histogram_ts, histograms: &histograms, ..SeriesSamples::default() };
     assert_eq!(data(samples), histograms_there);
+}
+
+#[test]
+fn start_timestamps_come_back() {
+    let ts = [10, 20, 30, 40, 50, 61, 9_000, 9_000_000, 9_000_001, 9_000_002];
+    let values = [stale_nan(), 1.0, 1.0, 3.0, stale_nan(), 2.0, 0.1, stale_nan(), 0.1, 0.3];
+    let gauge = Arc::new(FloatHistogram { counter_reset_hint: CounterResetHint::Gauge, ..FloatHistogram::default() });
+    let histograms = vec![gauge; ts.len()];
+
+    for starts in [[5; 10], [0, 0, 25, 25, 0, 55, 55, -7, 9_000_000, 9_000_001], [5, 15, 15, 15, 15, 15, 0, 0, 0, 0]] {
+        let known: Vec<_> = ts.into_iter().zip(starts).filter(|(_, start)| *start != 0).collect();
+        let only_starts = SeriesSamples { start_timestamps: &known, ..SeriesSamples::default() };
+        let decoded = |samples| {
+            let mut all = Vec::new();
+            for chunk in encode(samples) {
+                decode(chunk.encoding as u8, &chunk.data, |sample| all.push(sample)).unwrap();
+            }
+            assert!(all.iter().map(|sample| (sample.ts, sample.start_ms)).eq(ts.into_iter().zip(starts)), "{all:?}");
+            all
+        };
+
+        decoded(SeriesSamples { histogram_ts: &ts, histograms: &histograms, ..only_starts });
+        for (sample, value) in decoded(SeriesSamples { ts: &ts, values: &values, ..only_starts }).iter().zip(values) {
+            assert!(matches!(sample.value, Value::Float(found) if found.to_bits() == value.to_bits()), "{sample:?}");
+        }
+    }
 }

@@ -100,6 +100,8 @@ pub struct EngineOptions {
     pub type_and_unit_labels: bool,
     /// Whether counter functions use start timestamps (`use-start-timestamps`).
     pub use_start_timestamps: bool,
+    /// Whether selectors of classic histograms also read native ones (`promql-native-histograms-as-classic`).
+    pub histograms_as_classic: bool,
     /// The step of a subquery that specifies none, which is the global evaluation interval. Default 1 minute.
     pub subquery_step: Duration,
     /// Size in bytes of the results cache for range queries. Default 0, which disables the cache.
@@ -126,6 +128,7 @@ impl Default for EngineOptions {
             delayed_name_removal: false,
             type_and_unit_labels: false,
             use_start_timestamps: false,
+            histograms_as_classic: false,
             subquery_step: Duration::from_secs(60),
             results_cache_bytes: 0,
             parallelism: std::thread::available_parallelism().map_or(1, usize::from),

@@ -31,6 +31,7 @@ mod task;
 mod absent;
 mod accumulate;
 mod aggregate;
+mod as_classic;
 mod broadcast_join;
 mod check_matches;
 mod count_values;

@@ -43,6 +43,8 @@ pub struct Settings {
     pub type_and_unit_labels: bool,
     /// Whether start timestamps are used.
     pub use_start_timestamps: bool,
+    /// Whether selectors of classic histograms also read native ones with custom buckets.
+    pub histograms_as_classic: bool,
 }
 
 #[cfg(test)]
@@ -58,6 +60,7 @@ impl Settings {
         delayed_names: false,
         type_and_unit_labels: false,
         use_start_timestamps: false,
+        histograms_as_classic: false,
     };
 }
 

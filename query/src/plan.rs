@@ -10,6 +10,7 @@
 //! A scalar is a vector of one row without labels that has a value at every step ([`Shape::Scalar`]).
 
 pub mod arithmetic;
+pub(crate) mod classic;
 mod estimate;
 mod explain;
 pub mod names;

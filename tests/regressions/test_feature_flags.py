@@ -1,6 +1,6 @@
 """The feature flags of Prometheus 3.17 do what they do there."""
 
-from samples import MINUTE, ONE_PARTITION, compressed, now, total, url
+from samples import MINUTE, ONE_PARTITION, compressed, now, query, series, total, url, write
 from servers import Server
 from test_exemplars_and_metadata import VERSION_2
 from wire import field
@@ -40,3 +40,27 @@ def test_start_timestamps_survive_remote_read(group, pharos):
     assert total(reader, "resets(size[5m])", at) == 1
     assert total(reader, "resets(own_total[5m]) + resets(orders_total[5m])", at) == 2
     assert total(reader, "increase(orders_total[5m])", at) == total(store, "increase(orders_total[5m])", at)
+
+
+def test_native_histograms_answer_classic_selectors(group, pharos):
+    """The release ignored the feature, so that alerts on `_bucket` never fired."""
+    server = group.pharos(pharos, "--enable-feature=promql-native-histograms-as-classic").ready()
+    at = now()
+    earlier = [histogram([1.0, 2.0, 3.0], [0.5, 1.0], at - 2 * MINUTE), histogram([2.0, 4.0, 6.0], [0.5, 1.0], at - MINUTE)]
+    write_v2(server, "size", *earlier, histogram([9.0, 9.0], [1.0], at))
+    write(server, series("size_bucket", [at], 7.0, le="1.0"), series("size_bucket", [at], 8.0, le="2.0"))
+
+    def by_bound(expression: str, time: int) -> dict[str, float]:
+        return {element["metric"]["le"]: float(element["value"][1]) for element in query(server, expression, time)}
+
+    assert by_bound("size_bucket", at - MINUTE) == {"0.5": 2, "1.0": 6, "+Inf": 12}
+    assert by_bound("idelta(size_bucket{le=~'.+0'}[5m])", at - MINUTE) == {"1.0": 3}
+    assert by_bound("sum by (le) (size_bucket{le='1.0'})", at) == {"1.0": 16}
+    assert by_bound("last_over_time(size_bucket{job=''}[1m:1m] offset -1m)", at) == {"1.0": 9, "+Inf": 18}, "a removed bucket ends"
+    assert total(server, "histogram_quantile(0.5, size_bucket)", at - MINUTE) == 1
+    assert total(server, "size_sum / size_count", at) == 2
+    assert [len(element["values"]) for element in query(server, "size_count[5m]", at)] == [3]
+    assert not query(server, "size_count{le='1.0'} or {__name__=~'size_sum'}", at)
+
+    write_v2(server, "size_count", counter(18.0, at, 0))
+    assert server.ask("GET", "/api/v1/query?query=sum(size_count)")[0] == 422, "it must not count twice"

@@ -9,6 +9,7 @@ pub const FEATURES: &[&str] = &[
     "promql-experimental-functions",
     "promql-binop-fill-modifiers",
     "promql-delayed-name-removal",
+    "promql-native-histograms-as-classic",
     "type-and-unit-labels",
     "use-start-timestamps",
     "st-storage",
@@ -76,7 +77,6 @@ const MISSING: &[(&str, &str)] = &[
     ("auto-recording-metadata", "the type and unit of recorded series are not deduced"),
     ("metadata-default-time-range", "lookups without a start and an end read all data"),
     ("muted-alerts-in-nflog", "the notification log does not record which alerts were muted"),
-    ("promql-native-histograms-as-classic", "_bucket, _sum and _count select only stored series"),
     ("st-synthesis", "counters are stored as they are exposed"),
 ];
 

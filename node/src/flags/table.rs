@@ -670,7 +670,7 @@ pub(super) const FLAGS: &[Flag] = &[
             "",
             "",
             "Comma separated feature names: promql-experimental-functions, promql-binop-fill-modifiers, \
-             promql-delayed-name-removal, type-and-unit-labels, use-start-timestamps, st-storage, \
+             promql-delayed-name-removal, promql-native-histograms-as-classic, type-and-unit-labels, use-start-timestamps, st-storage, \
              created-timestamp-zero-ingestion, extra-scrape-metrics, metadata-relabeling, openmetrics2, otlp-native-delta-ingestion, concurrent-rule-eval. Alertmanager features: utf8-strict-mode, classic-mode.",
         )
     },
@@ -689,6 +689,11 @@ pub(super) const FLAGS: &[Flag] = &[
     ignored("web.user-assets", "", NO_UI_SETTING),
     ignored("web.console.templates", "consoles", NO_UI_SETTING),
     ignored("web.console.libraries", "console_libraries", NO_UI_SETTING),
+    ignored(
+        "query.convert-classic-histograms-from",
+        "nhcb",
+        "the feature promql-native-histograms-as-classic converts nhcb, which is the only kind",
+    ),
     ignored("web.search.max-limit", "10000", NO_SEARCH),
     ignored(
         "web.metadata.default-time-range",

@@ -79,6 +79,7 @@ fn engine(store: &OpenStore, flags: &ServerFlags, loaded: &Loaded) -> Result<Eng
         delayed_name_removal: flags.feature("promql-delayed-name-removal"),
         type_and_unit_labels: flags.feature("type-and-unit-labels"),
         use_start_timestamps: flags.feature("use-start-timestamps"),
+        histograms_as_classic: flags.feature("promql-native-histograms-as-classic"),
         subquery_step: loaded.config.global.evaluation_interval.as_std(),
         parallelism: flags.node.cores,
         ..EngineOptions::default()

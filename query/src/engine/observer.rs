@@ -7,6 +7,7 @@ use pharos_model::{Matcher, ReadScope, TenantId};
 
 use super::run::QueryRun;
 use super::{Engine, QueryOptions};
+use crate::plan::classic::stored_matchers;
 use crate::plan::{Op, Plan, Query, Scan};
 use crate::warning::Warning;
 
@@ -73,11 +74,17 @@ impl Engine {
 impl QueryRun<'_> {
     /// The selectors come from the plan, because the syntax tree lacks the one that `info()` implies.
     pub(super) fn observe(&self, query: &Query) -> Vec<Warning> {
-        self.engine.observe(self.tenant, self.options, || match query {
+        let written = || match query {
             Query::Rows(plan) | Query::Subquery { inner: plan, .. } => with_selectors(Vec::new(), plan),
             Query::Raw { selector, .. } => vec![&selector.matchers[..]],
             Query::Text(_) => Vec::new(),
-        })
+        };
+        if !self.engine.options.histograms_as_classic {
+            return self.engine.observe(self.tenant, self.options, written);
+        }
+
+        let stored: Vec<_> = written().into_iter().map(stored_matchers).collect();
+        self.engine.observe(self.tenant, self.options, || stored.iter().map(Vec::as_slice).collect())
     }
 }
 

@@ -318,6 +318,8 @@ impl Engine {
             delayed_names: options.delayed_name_removal,
             type_and_unit_labels: options.type_and_unit_labels,
             use_start_timestamps: query.use_start_timestamps.unwrap_or(options.use_start_timestamps),
+            // Raw samples go to other stores, which must get only what is stored.
+            histograms_as_classic: options.histograms_as_classic && !query.staleness_markers,
         }
     }
 }

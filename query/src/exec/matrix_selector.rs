@@ -17,6 +17,7 @@ use crate::batch::{RowBatch, RowBuffer};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::functions::{Grid, HistogramSamples, RangeWindow, Samples, Selection, StepWriter};
+use crate::plan::classic::stored_matchers;
 use crate::plan::{Op, RawRange, Selector};
 use crate::source::{SampleColumns, SelectRequest, SeriesBatch, SeriesSamples};
 use crate::value::{HistogramSample, Series};
@@ -49,7 +50,7 @@ pub fn raw_request(selector: &Selector, range: RawRange, at: TimestampMs, tenant
     let range = window.read_range(&Grid::instant(at));
     SelectRequest {
         tenant: tenant.clone(),
-        matchers: selector.matchers.clone(),
+        matchers: stored_matchers(&selector.matchers),
         range,
         newest_only: false,
         totals_only: false,

@@ -11,6 +11,7 @@ use futures::{StreamExt, TryStreamExt};
 use pharos_model::schedule::ERAS_MAX;
 use pharos_model::{Clock, Matcher, TenantId};
 
+use super::as_classic::ClassicSelection;
 use super::condensing::condensing;
 use super::context::QueryContext;
 use super::inline;
@@ -20,9 +21,12 @@ use super::{raw_request, request_of};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::functions::Grid;
-use crate::plan::Op;
+use crate::plan::classic::AsClassic;
+use crate::plan::{Op, Scan};
 use crate::resolution::widening::Widening;
-use crate::source::{Estimate, ReadUnit, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of};
+use crate::source::{
+    Estimate, Projection, ReadUnit, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of,
+};
 use crate::warning::Warning;
 
 /// Maximum number of selections that fetch their first pages at once.
@@ -59,7 +63,11 @@ pub(super) fn selections(
         Op::Scan(scan) => Widening::for_scan(scan, &call.grid, query.resolution),
         _ => None,
     };
-    let projection = call.projection;
+    let classic = match &*call.op {
+        Op::Scan(Scan { selector, .. }) | Op::Raw { selector, .. } => AsClassic::from_marked(&selector.matchers),
+        _ => None,
+    };
+    let projection = if classic.is_some() { Projection::ALL } else { call.projection };
 
     // Whether a query exceeds its limit on fetched bytes must not depend on the rows that earlier queries have left.
     let needs_samples = request.start_timestamps || query.counts_per_step() || source.fetched_bytes_max() < u64::MAX;
@@ -74,6 +82,7 @@ pub(super) fn selections(
         let read = counters.clone();
         let clock = Arc::clone(&clock);
         let query = Arc::clone(&query);
+        let classic = classic.clone();
         async move {
             if left.is_empty() {
                 return Ok(None);
@@ -110,7 +119,10 @@ pub(super) fn selections(
 
             // A selector for one host matches nothing in most partitions.
             selections.retain(|it| it.series_count() > 0 || it.resolution() != ResolutionRead::default());
-            if let Some(condensing) = condensing {
+            if let Some(classic) = classic {
+                let convert = |stored| Box::new(ClassicSelection::new(stored, classic.clone())) as Box<dyn Selection>;
+                selections = selections.into_iter().map(convert).collect();
+            } else if let Some(condensing) = condensing {
                 selections.iter_mut().for_each(|selection| selection.condense(condensing));
             }
 

@@ -5,6 +5,7 @@ use pharos_model::labels::LabelSet;
 use pharos_promql::ast::{Call, ExprKind, VectorSelector};
 use pharos_promql::{Expr, FunctionId, Span};
 
+use super::selector::scan_plan;
 use super::{Lowering, merged};
 use crate::annotation::Annotation;
 use crate::error::QueryError;
@@ -106,7 +107,7 @@ impl Lowering<'_> {
 
                 let scan = self.scan(self.selector(&selector.selector)?, read, names);
                 let unique = self.selects_one_name(&scan.selector);
-                (Plan::vector(Op::Scan(scan), scalars, span), unique)
+                (scan_plan(scan, scalars, span), unique)
             }
             ExprKind::Subquery(subquery) => {
                 let (window, inner) = self.subquery(subquery)?;
@@ -139,7 +140,7 @@ impl Lowering<'_> {
     fn sample_time(&mut self, selector: &VectorSelector, read: Read, span: Span) -> Result<Plan, QueryError> {
         let scan = self.scan(self.selector(selector)?, read, self.changed());
         let dropped_from_many = scan.names == NameRule::Drop && !self.selects_one_name(&scan.selector);
-        let plan = Plan::vector(Op::Scan(scan), Vec::new(), span);
+        let plan = scan_plan(scan, Vec::new(), span);
         Ok(if dropped_from_many { merged(plan, false) } else { plan })
     }
 

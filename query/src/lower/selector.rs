@@ -5,10 +5,18 @@ use pharos_promql::ast::{AtModifier, MatrixSelector, Subquery, VectorSelector};
 use pharos_promql::duration::DurationValue;
 
 use super::duration::{offset_ms, positive_ms};
-use super::{Buckets, Lowering};
+use super::{Buckets, Lowering, merged};
 use crate::error::QueryError;
 use crate::functions::Selection;
+use crate::plan::classic::AsClassic;
 use crate::plan::{NameRule, Op, Plan, Query, RawRange, Read, Scan, Selector, SubqueryWindow, TimeShift};
+
+/// Returns the plan of a scan. A converted histogram may have the labels of a stored series, and must not count twice.
+pub(super) fn scan_plan(scan: Scan, scalars: Vec<Plan>, span: Span) -> Plan {
+    let converts = AsClassic::from_marked(&scan.selector.matchers).is_some();
+    let plan = Plan::vector(Op::Scan(scan), scalars, span);
+    if converts { merged(plan, false) } else { plan }
+}
 
 impl Lowering<'_> {
     pub(super) fn instant_selector(&self, selector: &VectorSelector, span: Span) -> Result<Plan, QueryError> {
@@ -17,16 +25,21 @@ impl Lowering<'_> {
             false => Read::Instant { lookback_ms: self.settings.instant_lookback_ms() },
         };
         let scan = self.scan(self.selector(selector)?, read, NameRule::Keep);
-        Ok(Plan::vector(Op::Scan(scan), Vec::new(), span))
+        Ok(scan_plan(scan, Vec::new(), span))
     }
 
     pub(super) fn scan(&self, selector: Selector, read: Read, names: NameRule) -> Scan {
-        Scan { selector, read, names, totals_only: self.buckets == Buckets::Unused }
+        let totals_only = self.buckets == Buckets::Unused && AsClassic::from_marked(&selector.matchers).is_none();
+        Scan { selector, read, names, totals_only }
     }
 
     pub(super) fn selector(&self, selector: &VectorSelector) -> Result<Selector, QueryError> {
         let shift = self.shift(&selector.offset, selector.at)?;
-        Ok(Selector { matchers: selector.matchers.clone(), shift })
+        let mut matchers = selector.matchers.clone();
+        if self.settings.histograms_as_classic {
+            AsClassic::mark(&mut matchers);
+        }
+        Ok(Selector { matchers, shift })
     }
 
     pub(super) fn shift(&self, offset: &DurationValue, at: Option<AtModifier>) -> Result<TimeShift, QueryError> {

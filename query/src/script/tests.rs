@@ -72,6 +72,19 @@ fn own_scripts_pass_with_names_removed_at_once() {
 }
 
 #[test]
+fn native_histograms_answer_classic_selectors_here_and_on_workers() {
+    let seed = new_seed();
+    for delayed_name_removal in [true, false] {
+        let options = EngineOptions { histograms_as_classic: true, delayed_name_removal, ..engine_options() };
+        own_scripts_pass("as_classic", options.clone());
+        let over = |source, clock: &_| Cluster::new(source, clock, seed);
+        own_scripts_pass_on("as_classic", |path| {
+            run_file_on(&Runner::over_workers(options.clone(), over).unwrap().0, path)
+        });
+    }
+}
+
+#[test]
 fn own_scripts_pass_over_workers_that_die_and_that_do_not() {
     let seed = new_seed();
     for (folder, delayed_name_removal) in [("", true), ("immediate", false)] {

@@ -4,6 +4,7 @@ use pharos_model::TenantId;
 
 use crate::exec::instant::InstantRead;
 use crate::functions::{Grid, RangeWindow};
+use crate::plan::classic::stored_matchers;
 use crate::plan::{Read, Scan};
 use crate::source::SelectRequest;
 
@@ -52,7 +53,7 @@ pub fn request_of(scan: &Scan, grid: &Grid, tenant: &TenantId) -> SelectRequest 
 
     SelectRequest {
         tenant: tenant.clone(),
-        matchers: scan.selector.matchers.clone(),
+        matchers: stored_matchers(&scan.selector.matchers),
         range,
         newest_only,
         totals_only: scan.totals_only,

@@ -10,6 +10,7 @@
 //! scrape timestamp are left to the scrape loop. [`HistogramConversion`] selects the forms in which histograms are
 //! emitted.
 
+pub(crate) mod baseline;
 pub mod cache;
 pub mod negotiation;
 

@@ -117,6 +117,8 @@ pub struct ScrapeOptions {
 pub struct ScrapeFeatures {
     /// Whether start timestamps are ingested. OpenMetrics `_created` lines are then not stored as samples.
     pub start_timestamps: bool,
+    /// Whether cumulative series without a start timestamp count from their first sample.
+    pub start_synthesis: bool,
     /// Whether the type and unit are added to series as labels.
     pub type_and_unit_labels: bool,
     /// Whether OpenMetrics 2.0 bodies are accepted.

@@ -1,7 +1,8 @@
 """The feature flags of Prometheus 3.17 do what they do there."""
 
+from mocks import Response, mock_fixture  # noqa: F401
 from samples import MINUTE, ONE_PARTITION, compressed, now, query, series, total, url, write
-from servers import Server
+from servers import Server, eventually
 from test_exemplars_and_metadata import VERSION_2
 from wire import field
 
@@ -64,3 +65,29 @@ def test_native_histograms_answer_classic_selectors(group, pharos):
 
     write_v2(server, "size_count", counter(18.0, at, 0))
     assert server.ask("GET", "/api/v1/query?query=sum(size_count)")[0] == 422, "it must not count twice"
+
+
+def test_counters_without_a_start_count_from_their_first_sample(group, pharos, mock):
+    """The release ignored `st-synthesis`."""
+    totals = [100, 105, 3, 4]
+
+    def expose(_):
+        value = totals.pop(0) if len(totals) > 1 else totals[0]
+        lines = ["# TYPE c counter", f"c_total {value}", "# TYPE known counter", f"known_total {value}", "known_created 1"]
+        lines += ["# TYPE g gauge", f"g {value}", "# TYPE s summary", f's{{quantile="0.5"}} {value}', f"s_sum {value}", f"s_count {value}"]
+        lines += ["# TYPE h histogram", f'h_bucket{{le="+Inf"}} {value}', f"h_sum {value}", f"h_count {value}", "# EOF\n"]
+        return Response(200, "\n".join(lines), {"Content-Type": "application/openmetrics-text; version=1.0.0"})
+
+    job = f"job_name: j, scrape_interval: 1s, convert_classic_histograms_to_nhcb: true, static_configs: [{{targets: ['{mock(expose).address}']}}]"
+    features = "--enable-feature=st-synthesis,st-storage,use-start-timestamps,promql-experimental-functions"
+    server = group.pharos(pharos, ONE_PARTITION, features, config=f"scrape_configs: [{{{job}}}]").ready()
+    eventually("four scrapes are stored", lambda: total(server, "count_over_time(g[5m])") >= 4, 60)
+
+    def samples(name: str) -> list[tuple[float, float]]:
+        [found] = query(server, f"{name}[5m]")
+        return [(at, float(value)) for at, value in found.get("values") or [(at, it["count"]) for at, it in found["histograms"]]]
+
+    for name, expected in {"g s known_total": [100, 105, 3], "c_total s_sum s_count h": [5, 3, 4]}.items():
+        assert all([value for _, value in samples(one)[:3]] == expected for one in name.split()), name
+    first, second, reset, *_ = (round(at * 1000) for at, _ in samples("g"))
+    assert [round(1000 * total(server, "start_timestamp(c_total)", at)) for at in (second, reset)] == [first, reset - 1]

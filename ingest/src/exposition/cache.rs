@@ -27,6 +27,7 @@ use hashbrown::HashTable;
 use pharos_append::SeriesHandle;
 use pharos_model::TimestampMs;
 
+use super::baseline::Baseline;
 use crate::series_hash::SeriesHasher;
 
 /// Number of consecutive scrapes that a series may miss before its entry is evicted.
@@ -109,6 +110,9 @@ pub struct LineCache {
     /// When each exemplar without a timestamp was first seen, for the last committed scrape and for the current one.
     exemplars_before: HashMap<u128, TimestampMs>,
     exemplars_now: HashMap<u128, TimestampMs>,
+    /// The baselines of the last committed scrape and of the current one, so that a body can be read several times.
+    baselines_before: HashMap<u128, Baseline>,
+    baselines_now: HashMap<u128, Baseline>,
 }
 
 impl LineCache {
@@ -122,6 +126,8 @@ impl LineCache {
             context: 0,
             exemplars_before: HashMap::new(),
             exemplars_now: HashMap::new(),
+            baselines_before: HashMap::new(),
+            baselines_now: HashMap::new(),
         }
     }
 
@@ -178,6 +184,15 @@ impl LineCache {
         let hash = self.hasher.hash(exemplar);
         let ts = self.exemplars_before.get(&hash).copied().unwrap_or(sample_ts);
         *self.exemplars_now.entry(hash).or_insert(ts)
+    }
+
+    /// Returns the baseline that a series had in the last committed scrape.
+    pub(crate) fn baseline(&self, series: &[u8]) -> Option<&Baseline> {
+        self.baselines_before.get(&self.hash(series))
+    }
+
+    pub(crate) fn set_baseline(&mut self, series: &[u8], baseline: Baseline) {
+        self.baselines_now.insert(self.hash(series), baseline);
     }
 
     fn find(&self, hash: u128) -> Option<usize> {
@@ -285,6 +300,7 @@ impl LineCache {
 
         if !is_blank {
             self.exemplars_before = std::mem::take(&mut self.exemplars_now);
+            self.baselines_before = std::mem::take(&mut self.baselines_now);
         }
         self.expected = 0;
         self.entries.shrink_to(self.entries.len() + self.entries.len() / SPARE_PART);
@@ -304,6 +320,7 @@ impl LineCache {
             (entry.tracked_now, entry.seen_now) = (false, false);
         }
         self.exemplars_now = HashMap::new();
+        self.baselines_now = HashMap::new();
         self.expected = 0;
     }
 

@@ -5,6 +5,7 @@
 
 mod families;
 mod labels;
+mod synthesis;
 
 use std::collections::HashSet;
 
@@ -211,7 +212,7 @@ impl SampleRules<'_> {
         let mut parser = self.parser(body);
         let mut declared = Declared::begin(body.format, cache);
         let is_relabelled = self.features.metadata_relabeling || !self.config.metric_relabel_configs.is_empty();
-        let mut families = FamilyTracker::new(metadata, is_relabelled);
+        let mut families = FamilyTracker::new(metadata, is_relabelled || self.features.start_synthesis);
         while let Some(event) = parser.next()? {
             families.declare(&event);
             self.declare(&event, &mut declared, &families.declaration, cache);
@@ -316,10 +317,13 @@ impl SampleRules<'_> {
         } else if point.ts > body.now.saturating_add(AHEAD_MAX.as_millis() as i64) {
             reading.ahead += 1;
         } else {
-            self.read_exemplars(&line, &series, &families.declaration, point.ts, cache, reading)?;
-            let start = self.start(sample);
-            let histogram = line.histogram;
-            reading.push(series, Value { point, start, histogram });
+            let value = Value { point, start: self.start(sample), histogram: line.histogram };
+            let Some(value) = self.with_start(sample, value, &families.declaration, cache)? else {
+                reading.added += usize::from(matches!(series, Series::Fresh { is_new: true, .. }));
+                return Ok(());
+            };
+            self.read_exemplars(sample, &series, &families.declaration, point.ts, cache, reading)?;
+            reading.push(series, value);
         }
         Ok(())
     }
@@ -345,28 +349,28 @@ impl SampleRules<'_> {
     /// exemplar with invalid labels is dropped, but its sample is kept.
     fn read_exemplars(
         self,
-        line: &Line<'_, '_>,
+        sample: &Sample<'_>,
         series: &Series,
         declaration: &Declaration,
         ts: TimestampMs,
         cache: &mut LineCache,
         reading: &mut ParsedBody,
     ) -> Result<(), ScrapeError> {
-        if line.sample.exemplars.is_empty() {
+        if sample.exemplars.is_empty() {
             return Ok(());
         }
 
         let series = match series {
             Series::Fresh { labels, .. } => Relabelled::Kept(labels.clone(), None),
-            Series::Known { .. } => self.labels(line.sample, declaration)?,
+            Series::Known { .. } => self.labels(sample, declaration)?,
         };
         let Relabelled::Kept(series, _) = series else { return Ok(()) };
 
-        for exemplar in &line.sample.exemplars {
+        for exemplar in &sample.exemplars {
             match exemplar.labels() {
                 Ok(labels) => {
                     let value = exemplar.value;
-                    let identity = || [line.sample.series, labels.as_bytes(), &value.to_le_bytes()].concat();
+                    let identity = || [sample.series, labels.as_bytes(), &value.to_le_bytes()].concat();
                     let ts = exemplar.ts.unwrap_or_else(|| cache.exemplar_timestamp(&identity(), ts));
                     let exemplar = Exemplar { labels, value, ts };
                     reading.exemplars.push(SeriesExemplar { series: series.clone(), exemplar });
@@ -405,7 +409,9 @@ impl SampleRules<'_> {
             {
                 let point = Point { ts: exposed_at.unwrap_or(body.scraped_at), value: sample.value };
                 let value = Value { point, start: self.start(&sample), histogram };
-                reading.push(Series::Fresh { labels, slot, is_new: false }, value);
+                if let Ok(Some(value)) = self.with_start(&sample, value, &declaration, cache) {
+                    reading.push(Series::Fresh { labels, slot, is_new: false }, value);
+                }
             }
         }
 

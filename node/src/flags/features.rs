@@ -16,6 +16,7 @@ pub const FEATURES: &[&str] = &[
     "created-timestamp-zero-ingestion",
     "extra-scrape-metrics",
     "metadata-relabeling",
+    "st-synthesis",
     "openmetrics2",
     "otlp-native-delta-ingestion",
     CONCURRENT_RULES,
@@ -77,7 +78,6 @@ const MISSING: &[(&str, &str)] = &[
     ("auto-recording-metadata", "the type and unit of recorded series are not deduced"),
     ("metadata-default-time-range", "lookups without a start and an end read all data"),
     ("muted-alerts-in-nflog", "the notification log does not record which alerts were muted"),
-    ("st-synthesis", "counters are stored as they are exposed"),
 ];
 
 /// The result of parsing a list of feature names.
@@ -139,8 +139,8 @@ mod tests {
 
     #[test]
     fn missing_and_unknown_features_are_refused() {
-        let error = choose("st-storage,st-synthesis").unwrap_err();
-        assert!(error.starts_with("Pharos does not implement st-synthesis, which changes results"), "{error}");
+        let error = choose("st-storage,agent").unwrap_err();
+        assert!(error.starts_with("Pharos does not implement agent, which changes results"), "{error}");
         let error = choose("st-storage,nope").unwrap_err();
         assert!(error.starts_with("unknown feature nope;"), "{error}");
     }

@@ -671,7 +671,8 @@ pub(super) const FLAGS: &[Flag] = &[
             "",
             "Comma separated feature names: promql-experimental-functions, promql-binop-fill-modifiers, \
              promql-delayed-name-removal, promql-native-histograms-as-classic, type-and-unit-labels, use-start-timestamps, st-storage, \
-             created-timestamp-zero-ingestion, extra-scrape-metrics, metadata-relabeling, openmetrics2, otlp-native-delta-ingestion, concurrent-rule-eval. Alertmanager features: utf8-strict-mode, classic-mode.",
+             created-timestamp-zero-ingestion, extra-scrape-metrics, metadata-relabeling, st-synthesis, \
+             openmetrics2, otlp-native-delta-ingestion, concurrent-rule-eval. Alertmanager features: utf8-strict-mode, classic-mode.",
         )
     },
     text(

@@ -95,6 +95,7 @@ fn scraping_context(
         secret: u128::from_le_bytes(random_bytes()?),
         features: ScrapeFeatures {
             start_timestamps: flags.reads_starts(),
+            start_synthesis: flags.feature("st-synthesis"),
             type_and_unit_labels: flags.feature("type-and-unit-labels"),
             openmetrics2: flags.feature("openmetrics2"),
             metadata_relabeling: flags.feature("metadata-relabeling"),

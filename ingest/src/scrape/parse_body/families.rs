@@ -45,6 +45,10 @@ impl Declaration {
         metadata
     }
 
+    pub(super) fn metric_type(&self) -> MetricType {
+        self.family.metadata.metric_type
+    }
+
     pub(super) fn as_bytes(&self) -> &[u8] {
         self.text.as_bytes()
     }

@@ -9,6 +9,7 @@ use crate::exposition::negotiation::Format;
 
 const NONE: ScrapeFeatures = ScrapeFeatures {
     start_timestamps: false,
+    start_synthesis: false,
     type_and_unit_labels: false,
     openmetrics2: false,
     metadata_relabeling: false,

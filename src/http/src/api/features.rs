@@ -91,6 +91,7 @@ fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, A
                 ("extra_scrape_metrics", true),
                 ("metadata_relabeling", flags.feature("metadata-relabeling")),
                 ("openmetrics2", flags.feature("openmetrics2")),
+                ("st-synthesis", flags.feature("st-synthesis")),
                 ("start_timestamp_zero_ingestion", flags.feature("created-timestamp-zero-ingestion")),
                 ("type_and_unit_labels", type_and_unit_labels),
             ]),

@@ -448,5 +448,6 @@ pub fn parser_options(has_feature: impl Fn(&str) -> bool) -> ParserOptions {
         extended_range_selectors: true,
         binop_fill_modifiers: has_feature("promql-binop-fill-modifiers"),
         type_and_unit_labels: has_feature("type-and-unit-labels"),
+        auto_recording_metadata: has_feature("auto-recording-metadata"),
     }
 }

@@ -91,3 +91,27 @@ def test_counters_without_a_start_count_from_their_first_sample(group, pharos, m
         assert all([value for _, value in samples(one)[:3]] == expected for one in name.split()), name
     first, second, reset, *_ = (round(at * 1000) for at, _ in samples("g"))
     assert [round(1000 * total(server, "start_timestamp(c_total)", at)) for at in (second, reset)] == [first, reset - 1]
+
+
+def test_recorded_series_get_a_deduced_type_and_unit(group, pharos):
+    """The release ignored `auto-recording-metadata`."""
+    expected = {
+        "expr: 'topk(1, sent > 0)'": ("counter", "bytes"),
+        "expr: 'sent * 2'": ("gauge", None),
+        "expr: 'max by (__name__) (sent)'": ("gauge", None),
+        "expr: plain_total": ("counter", None),
+        "expr: sent, metadata: {unit: bits}": ("counter", "bits"),
+        "expr: 'sum(sent)', metadata: {type: counter}": ("counter", None),
+        "expr: size, metadata: {type: counter}": ("histogram", None),
+        "expr: 'size - size'": ("gaugehistogram", None),
+    }
+    rules = ", ".join(f"{{record: r{at}, {rule}}}" for at, rule in enumerate(expected))
+    (group.folder / "rules.yml").write_text(f"groups: [{{name: g, interval: 1s, rules: [{rules}]}}]")
+    features = "--enable-feature=auto-recording-metadata,type-and-unit-labels"
+    server = group.pharos(pharos, ONE_PARTITION, features, config=f"rule_files: [{group.folder}/rules.yml]").ready()
+    write(server, series("sent", [now()], __type__="counter", __unit__="bytes"), series("plain_total", [now()]))
+    write_v2(server, "size", histogram([1.0], [], now()))
+
+    eventually("all rules have a result", lambda: len(query(server, "{__name__=~'r.'}")) == len(expected), 30)
+    found = [query(server, f"r{at}")[0]["metric"] for at in range(len(expected))]
+    assert [(labels.get("__type__"), labels.get("__unit__")) for labels in found] == list(expected.values())

@@ -8,6 +8,7 @@ use pharos_model::{Metadata, MetricType};
 use pharos_promql::{ParserOptions, parse_expr};
 use pharos_yaml::Position;
 
+use super::deduction::Deduction;
 use super::file::{self, File};
 use super::group::{AlertingRule, Group, RecordingRule, Rule};
 use pharos_template::Template;
@@ -128,10 +129,21 @@ fn recording(
 ) -> RecordingRule {
     let mut labels = group.labels.clone();
     labels.extend(rule.labels.clone());
-    if parser.type_and_unit_labels {
+    let deduces = parser.type_and_unit_labels && parser.auto_recording_metadata;
+    let deduction = deduces.then(|| parse_expr(&query, parser).ok()).flatten().map(|it| Deduction::for_expression(&it));
+    if deduction.is_some() {
+        labels.retain(|name, _| name != TYPE_LABEL && name != UNIT_LABEL);
+    } else if parser.type_and_unit_labels {
         labels.extend(metadata.iter().flat_map(metadata_labels));
     }
-    RecordingRule { name: rule.record.value.clone(), query, source: rule.expr.value.clone(), labels, metadata }
+    RecordingRule {
+        name: rule.record.value.clone(),
+        query,
+        source: rule.expr.value.clone(),
+        labels,
+        metadata,
+        deduction,
+    }
 }
 
 /// Returns the labels for a type and a unit. If either is given, both replace those of the expression's result.

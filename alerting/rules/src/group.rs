@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use pharos_model::{Metadata, TenantId, TimestampMs};
 use pharos_template::{Template, parsed_bytes};
 
+use crate::deduction::Deduction;
+
 /// The memory of a running group besides its rules, which is mostly its task and its metrics.
 const GROUP_BYTES: usize = 24 << 10;
 /// The memory of a rule besides its texts, including its state and its replicated state.
@@ -47,6 +49,8 @@ pub struct RecordingRule {
     pub labels: BTreeMap<String, String>,
     /// The type, unit and help text that remote write sends for the metric.
     pub metadata: Option<Metadata>,
+    /// Set if each series gets a type and a unit of its own as labels.
+    pub deduction: Option<Deduction>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -18,6 +18,7 @@ mod file;
 
 pub mod alert;
 pub mod decide;
+pub mod deduction;
 pub mod doubt;
 pub mod evaluate;
 pub mod gap;

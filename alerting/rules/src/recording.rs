@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
-use pharos_model::LabelSet;
-use pharos_model::labels::METRIC_NAME;
-use pharos_model::vector::Element;
+use pharos_model::labels::{METRIC_NAME, TYPE_LABEL, UNIT_LABEL};
+use pharos_model::vector::{Element, Point};
+use pharos_model::{CounterResetHint, LabelSet};
 
 use super::RuleError;
 use super::group::RecordingRule;
@@ -14,7 +14,7 @@ pub fn recorded(rule: &RecordingRule, result: Vec<Element>, limit: usize) -> Res
     let mut seen = HashSet::with_capacity(result.len());
     let mut recorded = Vec::with_capacity(result.len());
     for Element { labels, point } in result {
-        let labels = renamed(rule, &labels);
+        let labels = renamed(rule, &labels, &point);
         if !seen.insert(labels.clone()) {
             return Err(RuleError::SameSeries);
         }
@@ -26,8 +26,21 @@ pub fn recorded(rule: &RecordingRule, result: Vec<Element>, limit: usize) -> Res
     Ok(recorded)
 }
 
-pub(crate) fn renamed(rule: &RecordingRule, labels: &LabelSet) -> LabelSet {
-    let mut labels = labels.to_builder();
+/// Numbers the three kinds of values that a [`Deduction`](crate::deduction::Deduction) tells apart.
+pub(crate) fn kind_of(point: &Point) -> usize {
+    match point {
+        Point::Float(_) => 0,
+        Point::Histogram(it) if it.counter_reset_hint == CounterResetHint::Gauge => 1,
+        Point::Histogram(_) => 2,
+    }
+}
+
+pub(crate) fn renamed(rule: &RecordingRule, original: &LabelSet, point: &Point) -> LabelSet {
+    let mut labels = original.to_builder();
+    if let Some(deduction) = rule.deduction {
+        let (metric_type, unit) = deduction.deduce(rule.metadata.as_ref(), original, point);
+        labels.set(TYPE_LABEL, metric_type.as_str()).set(UNIT_LABEL, unit);
+    }
     labels.set(METRIC_NAME, &rule.name);
     for (name, value) in &rule.labels {
         labels.set(name, value);
@@ -37,8 +50,6 @@ pub(crate) fn renamed(rule: &RecordingRule, labels: &LabelSet) -> LabelSet {
 
 #[cfg(test)]
 mod tests {
-    use pharos_model::vector::Point;
-
     use super::*;
 
     fn record(labels: &[(&str, &str)], series: &[&[(&str, &str)]], limit: usize) -> Result<Vec<String>, String> {
@@ -49,6 +60,7 @@ mod tests {
             source: "x".to_owned(),
             labels,
             metadata: None,
+            deduction: None,
         };
         let element = |labels: &&[(&str, &str)]| Element {
             labels: LabelSet::from_pairs(labels.iter().copied()),

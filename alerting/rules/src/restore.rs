@@ -114,7 +114,14 @@ pub(crate) async fn series_of_removed_rules(
     let unlisted = replicated.rules.iter().filter(|rule| rule.is_unlisted).map(|rule| &rule.identity);
     let removed = unlisted.filter(|rule| !current.iter().any(|other| other.is_same(rule))).cloned();
     let rules = removed.map(|RuleIdentity { name, expression, labels, .. }| {
-        Rule::Recording(RecordingRule { name, query: expression.clone(), source: expression, labels, metadata: None })
+        Rule::Recording(RecordingRule {
+            name,
+            query: expression.clone(),
+            source: expression,
+            labels,
+            metadata: None,
+            deduction: None,
+        })
     });
     let group = Group { rules: rules.collect(), ..configured.group.clone() };
     let configured = ConfiguredGroup { group, ..configured.clone() };

@@ -17,6 +17,7 @@ pub const FEATURES: &[&str] = &[
     "extra-scrape-metrics",
     "metadata-relabeling",
     "st-synthesis",
+    "auto-recording-metadata",
     "openmetrics2",
     "otlp-native-delta-ingestion",
     CONCURRENT_RULES,
@@ -75,7 +76,6 @@ const NO_SUCH_LABEL: &str = "the notification metrics have no such label";
 /// The Prometheus and Alertmanager features that change results and that Pharos lacks, each with what it does instead.
 const MISSING: &[(&str, &str)] = &[
     ("agent", "a node stores what it scrapes"),
-    ("auto-recording-metadata", "the type and unit of recorded series are not deduced"),
     ("metadata-default-time-range", "lookups without a start and an end read all data"),
     ("muted-alerts-in-nflog", "the notification log does not record which alerts were muted"),
 ];

@@ -672,6 +672,7 @@ pub(super) const FLAGS: &[Flag] = &[
             "Comma separated feature names: promql-experimental-functions, promql-binop-fill-modifiers, \
              promql-delayed-name-removal, promql-native-histograms-as-classic, type-and-unit-labels, use-start-timestamps, st-storage, \
              created-timestamp-zero-ingestion, extra-scrape-metrics, metadata-relabeling, st-synthesis, \
+             auto-recording-metadata, \
              openmetrics2, otlp-native-delta-ingestion, concurrent-rule-eval. Alertmanager features: utf8-strict-mode, classic-mode.",
         )
     },

@@ -56,16 +56,19 @@ pub struct ParserOptions {
     /// `type-and-unit-labels`: in a rule file, the type and unit in a rule's `metadata` are labels. Expressions are
     /// parsed alike with and without it.
     pub type_and_unit_labels: bool,
+    /// `auto-recording-metadata`: a recording rule deduces those labels if its `metadata` lacks them.
+    pub auto_recording_metadata: bool,
 }
 
 impl ParserOptions {
-    /// All features enabled.
+    /// All features of the language enabled.
     pub const ALL: Self = Self {
         experimental_functions: true,
         duration_expressions: true,
         extended_range_selectors: true,
         binop_fill_modifiers: true,
         type_and_unit_labels: true,
+        auto_recording_metadata: false,
     };
     /// All features disabled.
     pub const NONE: Self = Self {
@@ -74,6 +77,7 @@ impl ParserOptions {
         extended_range_selectors: false,
         binop_fill_modifiers: false,
         type_and_unit_labels: false,
+        auto_recording_metadata: false,
     };
 }
 

@@ -7,11 +7,13 @@ use pharos_promql::ParserOptions;
 
 use super::print_line;
 
-const FEATURES: [&str; 6] = [
+const FEATURES: [&str; 8] = [
     "promql-experimental-functions",
     "promql-binop-fill-modifiers",
     "promql-delayed-name-removal",
+    "promql-native-histograms-as-classic",
     "type-and-unit-labels",
+    "auto-recording-metadata",
     // These two are always enabled.
     "promql-duration-expr",
     "promql-extended-range-selectors",

@@ -14,7 +14,7 @@ use super::plan::{Plan, PlannedRule};
 use crate::RuleError;
 use crate::alert::{self, Alerts};
 use crate::group::{AlertingRule, RecordingRule, Rule};
-use crate::recording::renamed;
+use crate::recording::{kind_of, renamed};
 
 /// The evaluations of a rule within the requested range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -173,13 +173,19 @@ impl<'a> Evaluator<'a> {
         state: &mut RuleState,
     ) -> Result<(), ReplayError> {
         let group = &self.planned().group.group;
-        let mut indexes = Vec::new();
-        for labels in &result.series {
-            indexes.push(self.build(builder, |builder| builder.index_of(renamed(rule, labels)))?);
-        }
-
+        // The labels can depend on the kind of a value.
+        let mut indexes = vec![[None; 3]; result.series.len()];
         for (step, mut elements) in result.steps.into_iter().enumerate() {
-            elements.iter_mut().for_each(|(at, _)| *at = indexes[*at]);
+            for (at, point) in &mut elements {
+                let known = &mut indexes[*at][kind_of(point)];
+                *at = match *known {
+                    Some(index) => index,
+                    None => {
+                        self.build(builder, |builder| builder.index_of(renamed(rule, &result.series[*at], point)))?
+                    }
+                };
+                *known = Some(*at);
+            }
             let ts = group.samples_at(slots.at(step));
             let outcome = self.build(builder, |builder| builder.push(ts, elements, group.limit))?;
             self.count(slots.at(step), outcome, state);

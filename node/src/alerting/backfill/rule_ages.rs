@@ -144,6 +144,7 @@ mod tests {
                 source: query.to_owned(),
                 labels: BTreeMap::new(),
                 metadata: None,
+                deduction: None,
             })
         });
         let group = Group {

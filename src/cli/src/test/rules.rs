@@ -73,6 +73,7 @@ pub(super) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             parser: features::parser_options(matches)?,
             delayed_name_removal: features::has(matches, "promql-delayed-name-removal"),
             type_and_unit_labels: features::has(matches, "type-and-unit-labels"),
+            histograms_as_classic: features::has(matches, "promql-native-histograms-as-classic"),
             ..EngineOptions::default()
         },
     });

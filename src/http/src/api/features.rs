@@ -80,6 +80,7 @@ fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, A
             "rules",
             all("keep_firing_for query_offset recording_rule_metadata", true)
                 .chain([
+                    ("auto_recording_metadata", flags.feature("auto-recording-metadata")),
                     ("concurrent_rule_eval", flags.feature("concurrent-rule-eval")),
                     ("type_and_unit_labels", type_and_unit_labels),
                 ])

@@ -1,5 +1,7 @@
 """The feature flags of Prometheus 3.17 do what they do there."""
 
+import json
+
 from mocks import Response, mock_fixture  # noqa: F401
 from samples import MINUTE, ONE_PARTITION, compressed, now, query, series, total, url, write
 from servers import Server, eventually
@@ -115,3 +117,17 @@ def test_recorded_series_get_a_deduced_type_and_unit(group, pharos):
     eventually("all rules have a result", lambda: len(query(server, "{__name__=~'r.'}")) == len(expected), 30)
     found = [query(server, f"r{at}")[0]["metric"] for at in range(len(expected))]
     assert [(labels.get("__type__"), labels.get("__unit__")) for labels in found] == list(expected.values())
+
+
+def test_lookups_get_a_default_range(group, pharos):
+    """The release ignored `metadata-default-time-range`."""
+    flags = ["--enable-feature=metadata-default-time-range", "--web.metadata.default-time-range=10m"]
+    server = group.pharos(pharos, ONE_PARTITION, *flags).ready()
+    at = now()
+    write(server, series("old", [at - 30 * MINUTE]), series("new", [at]))
+
+    earlier = (at - 25 * MINUTE) / 1000
+    for parameters, names in {"": ["new"], f"end={earlier}": ["old"], "start=0": ["new", "old"], f"start=0&end={earlier}": ["old"]}.items():
+        response = json.loads(server.ask("GET", f"/api/v1/series?match[]=old&match[]=new&{parameters}")[1])
+        assert [labels["__name__"] for labels in response["data"]] == names
+        assert ("applied a default" in str(response.get("warnings"))) == ("&" not in parameters)

@@ -18,6 +18,7 @@ pub const FEATURES: &[&str] = &[
     "metadata-relabeling",
     "st-synthesis",
     "auto-recording-metadata",
+    "metadata-default-time-range",
     "openmetrics2",
     "otlp-native-delta-ingestion",
     CONCURRENT_RULES,
@@ -76,7 +77,6 @@ const NO_SUCH_LABEL: &str = "the notification metrics have no such label";
 /// The Prometheus and Alertmanager features that change results and that Pharos lacks, each with what it does instead.
 const MISSING: &[(&str, &str)] = &[
     ("agent", "a node stores what it scrapes"),
-    ("metadata-default-time-range", "lookups without a start and an end read all data"),
     ("muted-alerts-in-nflog", "the notification log does not record which alerts were muted"),
 ];
 

@@ -506,6 +506,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "1048576",
         "Size at which a frame of a streamed remote read response is closed.",
     ),
+    text(
+        "web.metadata.default-time-range",
+        "DURATION",
+        "1h",
+        "Range of a lookup of labels or series that has no start, with the feature metadata-default-time-range.",
+    ),
     text("query.lookback-delta", "DURATION", "5m", "How far back an instant selector looks for a sample."),
     text(
         "query.resolution",
@@ -673,6 +679,7 @@ pub(super) const FLAGS: &[Flag] = &[
              promql-delayed-name-removal, promql-native-histograms-as-classic, type-and-unit-labels, use-start-timestamps, st-storage, \
              created-timestamp-zero-ingestion, extra-scrape-metrics, metadata-relabeling, st-synthesis, \
              auto-recording-metadata, \
+             metadata-default-time-range, \
              openmetrics2, otlp-native-delta-ingestion, concurrent-rule-eval. Alertmanager features: utf8-strict-mode, classic-mode.",
         )
     },
@@ -697,11 +704,6 @@ pub(super) const FLAGS: &[Flag] = &[
         "the feature promql-native-histograms-as-classic converts nhcb, which is the only kind",
     ),
     ignored("web.search.max-limit", "10000", NO_SEARCH),
-    ignored(
-        "web.metadata.default-time-range",
-        "1h",
-        "it belongs to the feature metadata-default-time-range, which Pharos lacks",
-    ),
     ignored(
         "scrape.timestamp-tolerance",
         "2ms",

@@ -40,6 +40,7 @@ fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, A
                 .chain([
                     ("admin", flags.web_admin_api),
                     ("lifecycle", flags.web_lifecycle),
+                    ("metadata_default_time_range", flags.feature("metadata-default-time-range")),
                     ("openapi_3.1", false),
                     ("openapi_3.2", false),
                     ("otlp_write_receiver", flags.web_otlp != Senders::Nobody),

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use http::HeaderMap;
 use pharos_memory::Account;
 use pharos_model::labels::quote;
+use pharos_model::time::rfc3339_millis;
 use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TimeRange};
 use pharos_node::views::{Found, LookupKind, ViewLookup};
 use pharos_node::{App, Completeness, IndexRequest};
@@ -96,6 +97,8 @@ struct SeriesRequest {
     scope: ReadScope,
     matcher_sets: Vec<Vec<Matcher>>,
     range: TimeRange,
+    /// Set if a default replaces a missing start or end.
+    default_warning: Option<Warning>,
     limit: Option<usize>,
     completeness: Completeness,
     _patterns: PatternMemory,
@@ -108,14 +111,27 @@ struct FinishedRead {
     gaps: Vec<Warning>,
 }
 
+/// Returns the range of a lookup, with a warning if the feature `metadata-default-time-range` has completed it.
+fn range_or_default(app: &App, params: &Params) -> Result<(TimeRange, Option<Warning>), ApiError> {
+    let is_missing = |name: &str| params.get(name).is_none_or(str::is_empty);
+    let applies = app.flags.feature("metadata-default-time-range") && ["start", "end"].into_iter().any(is_missing);
+    let Some(default) = app.flags.lookup_default_range.filter(|_| applies) else { return Ok((params.range()?, None)) };
+
+    let end_ms = params.time_or("end", app.clock.now_ms())?;
+    let start_ms = params.time_or("start", end_ms.saturating_sub(default.as_millis() as i64))?;
+    let [start, end] = [start_ms, end_ms].map(rfc3339_millis);
+    let text = format!("start or end not given, applied a default: start={start}, end={end}");
+    Ok((TimeRange::new(start_ms, end_ms), Some(Warning::new(WarningKind::Lookback, text))))
+}
+
 impl SeriesRequest {
     async fn of(app: &Arc<App>, scope: ReadScope, params: &Params) -> Result<Self, ApiError> {
         let limit = params.limit()?;
-        let range = params.range()?;
+        let (range, default_warning) = range_or_default(app, params)?;
         let (matcher_sets, _patterns) =
             parse_params(app, params, |app, params| params.selective_matcher_sets(&app.parser_options)).await?;
         let completeness = completeness(params, app.flags.query_timeout);
-        Ok(Self { scope, matcher_sets, range, limit, completeness, _patterns })
+        Ok(Self { scope, matcher_sets, range, default_warning, limit, completeness, _patterns })
     }
 
     async fn look_up<'a, T: Send>(
@@ -200,6 +216,7 @@ impl SeriesRequest {
     /// Builds the response, which stays charged to the memory of the read until it is sent.
     async fn respond(&self, app: &App, list: impl List, mut warnings: Vec<Warning>, read: FinishedRead) -> Response {
         warnings.extend_from_slice(&read.gaps);
+        warnings.extend(self.default_warning.clone());
         warnings.extend(lookback_warnings(&self.scope, &self.matcher_sets, self.range.start_ms));
         warnings.extend(app.observe_read(&self.scope, Reader::Lookup, &self.matcher_sets));
         let is_empty = list.len() == 0;

@@ -131,3 +131,11 @@ def test_lookups_get_a_default_range(group, pharos):
         response = json.loads(server.ask("GET", f"/api/v1/series?match[]=old&match[]=new&{parameters}")[1])
         assert [labels["__name__"] for labels in response["data"]] == names
         assert ("applied a default" in str(response.get("warnings"))) == ("&" not in parameters)
+
+
+def test_formatting_can_leave_names_unquoted(group, pharos):
+    server = group.pharos(pharos, ONE_PARTITION, "--enable-feature=promql-unquoted-utf8-names").ready()
+    short = 'sum by (service.name, "a b") (-rate(http.requests{größe="1"}[5m]))'
+    assert server.data("/api/v1/format_query", query=short) == short
+    long = f"  {short}\n/ on (service.name)\n  {short}"
+    assert server.data("/api/v1/format_query", query=long) == long

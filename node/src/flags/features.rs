@@ -19,6 +19,7 @@ pub const FEATURES: &[&str] = &[
     "st-synthesis",
     "auto-recording-metadata",
     "metadata-default-time-range",
+    "promql-unquoted-utf8-names",
     "openmetrics2",
     "otlp-native-delta-ingestion",
     CONCURRENT_RULES,
@@ -51,7 +52,6 @@ const ALWAYS_ON: &[&str] = &[
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("memory-snapshot-on-shutdown", "the head is always on disk"),
     ("metadata-wal-records", OWN_STORAGE),
-    ("promql-unquoted-utf8-names", "unquoted names are always accepted, and are printed with quotes"),
     ("xor2-encoding", OWN_STORAGE),
     ("histograms-st-encoding", OWN_STORAGE),
     ("delayed-compaction", OWN_STORAGE),

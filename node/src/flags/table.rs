@@ -680,6 +680,7 @@ pub(super) const FLAGS: &[Flag] = &[
              created-timestamp-zero-ingestion, extra-scrape-metrics, metadata-relabeling, st-synthesis, \
              auto-recording-metadata, \
              metadata-default-time-range, \
+             promql-unquoted-utf8-names, \
              openmetrics2, otlp-native-delta-ingestion, concurrent-rule-eval. Alertmanager features: utf8-strict-mode, classic-mode.",
         )
     },

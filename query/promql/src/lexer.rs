@@ -368,6 +368,11 @@ fn is_alphanumeric(c: char) -> bool {
     is_alpha(c) || c.is_ascii_digit()
 }
 
+/// Returns whether a label name can be written without quotes.
+pub(crate) fn is_unquoted_name(name: &str) -> bool {
+    name.starts_with(begins_name) && name.chars().all(continues_name)
+}
+
 /// Returns whether an unquoted name can begin with `c`.
 fn begins_name(c: char) -> bool {
     // `char::is_alphabetic` also accepts some marks and numerals, which Prometheus does not.

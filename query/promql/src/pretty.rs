@@ -13,9 +13,12 @@ const INDENT: &str = "  ";
 impl Expr {
     /// Returns the expression formatted over one or more lines.
     pub fn pretty(&self) -> String {
-        let mut layout = Layout { out: String::new() };
-        layout.expr(self, 0);
-        layout.out
+        Layout::format(self, false)
+    }
+
+    /// Returns the same as [`Self::pretty`], but quotes only the names that need it since Prometheus 3.17.
+    pub fn pretty_unquoted(&self) -> String {
+        Layout::format(self, true)
     }
 }
 
@@ -23,9 +26,16 @@ impl Expr {
 /// small.
 struct Layout {
     out: String,
+    unquotes: bool,
 }
 
 impl Layout {
+    fn format(expr: &Expr, unquotes: bool) -> String {
+        let mut layout = Self { out: String::new(), unquotes };
+        layout.expr(expr, 0);
+        layout.out
+    }
+
     fn indent(&mut self, level: usize) {
         self.out.extend(std::iter::repeat_n(INDENT, level));
     }
@@ -35,12 +45,12 @@ impl Layout {
         match &expr.kind {
             ExprKind::Unary(unary) => self.unary(unary, level),
             // Prometheus does not indent a short subquery either.
-            ExprKind::Subquery(_) if fits(expr) => self.plain(expr, 0),
-            _ if fits(expr) => self.plain(expr, level),
+            ExprKind::Subquery(_) if fits(expr, self.unquotes) => self.plain(expr, 0),
+            _ if fits(expr, self.unquotes) => self.plain(expr, level),
             ExprKind::Aggregate(aggregate) => self.aggregate(aggregate, level),
             ExprKind::Binary(binary) => self.binary(binary, level),
             ExprKind::Call(call) => self.call(call, level),
-            ExprKind::Paren(inner) => self.enclosed("(", &[inner], level),
+            ExprKind::Paren(inner) => self.enclosed("", &[inner], level),
             ExprKind::Subquery(subquery) => self.subquery(subquery, level),
             _ => self.plain(expr, level),
         }
@@ -52,12 +62,13 @@ impl Layout {
     }
 
     fn write(&mut self, text: impl Display) {
-        write!(self.out, "{text}").expect("a string takes all text");
+        print(&mut self.out, text, self.unquotes).expect("a string takes all text");
     }
 
-    /// Writes `open`, then each part on its own line, then a closing parenthesis.
-    fn enclosed(&mut self, open: impl Display, parts: &[&Expr], level: usize) {
-        self.plain(open, level);
+    /// Writes `head` and an opening parenthesis, then each part on its own line, then a closing parenthesis.
+    fn enclosed(&mut self, head: impl Display, parts: &[&Expr], level: usize) {
+        self.plain(head, level);
+        self.out.push('(');
         for (i, part) in parts.iter().enumerate() {
             self.out.push_str(if i == 0 { "\n" } else { ",\n" });
             self.expr(part, level + 1);
@@ -68,12 +79,12 @@ impl Layout {
 
     fn aggregate(&mut self, aggregate: &Aggregate, level: usize) {
         let parts: Vec<&Expr> = aggregate.param.as_deref().into_iter().chain([&*aggregate.expr]).collect();
-        self.enclosed(format_args!("{}(", Head(aggregate)), &parts, level);
+        self.enclosed(Head(aggregate), &parts, level);
     }
 
     fn call(&mut self, call: &Call, level: usize) {
         let parts: Vec<&Expr> = call.args.iter().collect();
-        self.enclosed(format_args!("{}(", call.function.name), &parts, level);
+        self.enclosed(call.function.name, &parts, level);
     }
 
     fn binary(&mut self, binary: &Binary, level: usize) {
@@ -102,8 +113,12 @@ impl Layout {
     }
 }
 
+fn print(out: &mut impl Write, text: impl Display, unquotes: bool) -> fmt::Result {
+    if unquotes { write!(out, "{text:#}") } else { write!(out, "{text}") }
+}
+
 /// Returns whether an expression fits on one line. It stops formatting as soon as the limit is exceeded.
-fn fits(expr: &Expr) -> bool {
+fn fits(expr: &Expr, unquotes: bool) -> bool {
     struct Line {
         left: usize,
     }
@@ -113,5 +128,5 @@ fn fits(expr: &Expr) -> bool {
             Ok(())
         }
     }
-    write!(Line { left: LINE_BYTES_MAX }, "{expr}").is_ok()
+    print(&mut Line { left: LINE_BYTES_MAX }, expr, unquotes).is_ok()
 }

@@ -1,16 +1,18 @@
 //! Prints expressions in the canonical form of Prometheus. The output parses to the same expression, except that
-//! matchers are sorted. Names with dots or non-ASCII letters are quoted, which Prometheus needed before 3.17.
+//! matchers are sorted. Names with dots or non-ASCII letters are quoted, which Prometheus needed before 3.17, unless
+//! the format is `{:#}`.
 
 use std::fmt::{self, Display, Formatter, Write as _};
 
 use pharos_model::labels::{METRIC_NAME, is_legacy_label_name, is_legacy_metric_name, quote};
-use pharos_model::{MatchOp, duration, number};
+use pharos_model::{MatchOp, Matcher, duration, number};
 
 use crate::ast::{
     Aggregate, AtModifier, Binary, Cardinality, Expr, ExprKind, MatrixSelector, NumberLiteral, Subquery,
     VectorMatching, VectorSelector,
 };
 use crate::duration::{DurationExpr, DurationExprKind, DurationOp, DurationValue};
+use crate::lexer::is_unquoted_name;
 use crate::literal;
 use crate::operators::BinaryOp;
 
@@ -21,27 +23,35 @@ impl Display for Expr {
             ExprKind::String(string) => f.write_str(&literal::quote_bytes(&string.value)),
             ExprKind::Vector(selector) => selector.fmt(f),
             ExprKind::Matrix(matrix) => matrix.fmt(f),
-            ExprKind::Subquery(subquery) => write!(f, "{}{}", subquery.expr, Suffix(subquery)),
+            ExprKind::Subquery(subquery) => write_all(f, &[&subquery.expr, &Suffix(subquery)]),
             ExprKind::Call(call) => {
                 write!(f, "{}(", call.function.name)?;
                 for (i, arg) in call.args.iter().enumerate() {
                     let separator = if i == 0 { "" } else { ", " };
-                    write!(f, "{separator}{arg}")?;
+                    write_all(f, &[&separator, arg])?;
                 }
                 f.write_char(')')
             }
             ExprKind::Aggregate(aggregate) => {
-                write!(f, "{}(", Head(aggregate))?;
+                write_all(f, &[&Head(aggregate), &"("])?;
                 if let Some(param) = &aggregate.param {
-                    write!(f, "{param}, ")?;
+                    write_all(f, &[param, &", "])?;
                 }
-                write!(f, "{})", aggregate.expr)
+                write_all(f, &[&aggregate.expr, &")"])
             }
-            ExprKind::Binary(binary) => write!(f, "{} {} {}", Left(binary), Operator(binary), binary.rhs),
-            ExprKind::Unary(unary) => write!(f, "{}{}", unary.op.as_str(), unary.expr),
-            ExprKind::Paren(inner) => write!(f, "({inner})"),
+            ExprKind::Binary(binary) => write_all(f, &[&Left(binary), &" ", &Operator(binary), &" ", &binary.rhs]),
+            ExprKind::Unary(unary) => write_all(f, &[&unary.op.as_str(), &unary.expr]),
+            ExprKind::Paren(inner) => write_all(f, &[&"(", inner, &")"]),
         }
     }
+}
+
+/// Writes the parts in the format of the whole, which `write!` would not pass on.
+fn write_all(f: &mut Formatter<'_>, parts: &[&dyn Display]) -> fmt::Result {
+    for part in parts {
+        part.fmt(f)?;
+    }
+    Ok(())
 }
 
 impl Display for NumberLiteral {
@@ -201,7 +211,7 @@ fn write_labels(f: &mut Formatter<'_>, labels: &[String]) -> fmt::Result {
         if i > 0 {
             f.write_str(", ")?;
         }
-        if is_legacy_label_name(label) {
+        if is_legacy_label_name(label) || f.alternate() && is_unquoted_name(label) {
             f.write_str(label)?;
         } else {
             f.write_str(&quote(label))?;
@@ -212,7 +222,13 @@ fn write_labels(f: &mut Formatter<'_>, labels: &[String]) -> fmt::Result {
 
 /// Writes the metric name and the matchers, sorted by their text.
 fn write_metric(f: &mut Formatter<'_>, selector: &VectorSelector) -> fmt::Result {
-    let name = selector.name.as_deref().filter(|name| is_legacy_metric_name(name)).unwrap_or_default();
+    let unquotes = f.alternate();
+    let text = |matcher: &Matcher| match unquotes && is_unquoted_name(&matcher.name) {
+        true => format!("{}{}{}", matcher.name, matcher.op.as_str(), quote(&matcher.value)),
+        false => matcher.to_string(),
+    };
+
+    let name = selector.name.as_deref().filter(|name| unquotes || is_legacy_metric_name(name)).unwrap_or_default();
     f.write_str(name)?;
     let mut matchers: Vec<String> = selector
         .matchers
@@ -221,7 +237,7 @@ fn write_metric(f: &mut Formatter<'_>, selector: &VectorSelector) -> fmt::Result
             let is_name = matcher.name == METRIC_NAME && matcher.op == MatchOp::Equal && matcher.value == name;
             !is_name || name.is_empty()
         })
-        .map(ToString::to_string)
+        .map(text)
         .collect();
     if matchers.is_empty() && !name.is_empty() {
         return Ok(());

@@ -199,7 +199,10 @@ fn limited(mut outcome: QueryOutcome, limit: Option<usize>) -> QueryOutcome {
 }
 
 pub(crate) async fn format(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    let response = |app: &App, params: &Params| parsed(app, params).map(|tree| success(&tree.pretty()));
+    let response = |app: &App, params: &Params| {
+        let pretty = if app.flags.feature("promql-unquoted-utf8-names") { Expr::pretty_unquoted } else { Expr::pretty };
+        parsed(app, params).map(|tree| success(&pretty(&tree)))
+    };
     Ok(parse_params(&app, &params, response).await?.0)
 }
 

@@ -46,6 +46,8 @@ const ALWAYS_ON: &[&str] = &[
     "no-default-scrape-port",
     "new-service-discovery-manager",
     "utf8-names",
+    // The log always marks a muted alert, so that it is sent again when it is no longer muted.
+    "muted-alerts-in-nflog",
 ];
 
 /// The Prometheus and Alertmanager features that change no result and have no effect here, each with the reason.
@@ -75,10 +77,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
 const NO_SUCH_LABEL: &str = "the notification metrics have no such label";
 
 /// The Prometheus and Alertmanager features that change results and that Pharos lacks, each with what it does instead.
-const MISSING: &[(&str, &str)] = &[
-    ("agent", "a node stores what it scrapes"),
-    ("muted-alerts-in-nflog", "the notification log does not record which alerts were muted"),
-];
+const MISSING: &[(&str, &str)] = &[("agent", "a node stores what it scrapes")];
 
 /// The result of parsing a list of feature names.
 #[derive(Debug, Default, PartialEq, Eq)]

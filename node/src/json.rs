@@ -39,7 +39,9 @@ pub fn write_stats(out: &mut Vec<u8>, stats: &QueryStats, detail: StatsDetail) {
         write_steps(out, "samplesReadPerStep", &Vec::from_iter(read));
     }
     let read = stats.total_queryable_samples.saturating_sub(stats.reused.total);
-    write!(out, r#""samplesRead":{read},"peakSamples":{}}}}}"#, stats.peak_samples).expect("a Vec takes every write");
+    let QueryStats { peak_samples, series_touched, .. } = stats;
+    write!(out, r#""samplesRead":{read},"seriesTouched":{series_touched},"peakSamples":{peak_samples}}}}}"#)
+        .expect("a Vec takes every write");
 }
 
 /// Writes a field with the number of samples at each step, and a comma.

@@ -44,8 +44,8 @@ impl FetchCounter {
         Self { limits, counts: Mutex::default() }
     }
 
-    pub(crate) fn is_limited(&self) -> bool {
-        self.limits.series_max.is_some() || self.limits_bytes()
+    pub(crate) fn series(&self) -> u64 {
+        self.counts.lock().total.series
     }
 
     pub(crate) fn limits_bytes(&self) -> bool {

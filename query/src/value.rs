@@ -69,7 +69,7 @@ pub struct QueryOutcome {
     pub memory: ResultMemory,
 }
 
-/// The samples that an earlier window has already had, and the results of subqueries.
+/// The samples that an earlier window has already had.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReusedSamples {
     pub total: u64,
@@ -82,6 +82,8 @@ pub struct ReusedSamples {
 pub struct QueryStats {
     /// The samples read by selectors, summed over all steps of a range query.
     pub total_queryable_samples: u64,
+    /// The selected series, summed over the selectors.
+    pub series_touched: u64,
     /// The maximum number of samples held at one time.
     pub peak_samples: u64,
     /// The samples read at each step, if requested.

@@ -153,7 +153,7 @@ mod tests {
             r#"{"time":"1970-01-01T00:00:01.500Z","level":"INFO","msg":"promql query logged","#,
             r#""params":{"end":"1970-01-01T01:00:00.000Z","query":"up \"x\"","start":"1970-01-01T00:00:00.000Z","step":5},"#,
             r#""tenant":"a","stats":{"timings":{"evalTotalTime":0,"resultSortTime":0,"queryPreparationTime":0,"innerEvalTime":0,"#,
-            r#""execQueueTime":0,"execTotalTime":0},"samples":{"totalQueryableSamples":0,"samplesRead":0,"peakSamples":0}},"#,
+            r#""execQueueTime":0,"execTotalTime":0},"samples":{"totalQueryableSamples":0,"samplesRead":0,"seriesTouched":0,"peakSamples":0}},"#,
             r#""httpRequest":{"clientIP":"127.0.0.1","method":"GET","path":"/api/v1/query_range","user":"u"}}"#,
             "\n"
         );

@@ -287,7 +287,7 @@ impl Running {
         let report = self.report();
         let reused = query.reused.get();
         let resolution_ms = query.coarsest_ms();
-        let fetched = query.fetch_counter.is_limited().then(|| query.fetch_counter.take_unreported());
+        let fetched = Some(query.fetch_counter.take_unreported()).filter(|it| *it != Default::default());
 
         if reused.total > 0 {
             return StreamTrailer::Reusing(report, resolution_ms, fetched.unwrap_or_default(), reused);

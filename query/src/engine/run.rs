@@ -93,6 +93,7 @@ impl QueryRun<'_> {
 
         let stats = QueryStats {
             total_queryable_samples: query.samples_read(),
+            series_touched: query.fetch_counter.series(),
             peak_samples: query.samples_peak(),
             samples_per_step: query.samples_per_step(),
             reused: query.reused.get(),

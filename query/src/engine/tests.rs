@@ -457,7 +457,7 @@ fn a_sample_is_reused_by_each_further_window_that_has_it() {
     let cases = [
         ("count_over_time(m[15s])", vec![0, 2, 2]),
         ("count_over_time(m[10s])", vec![0, 0, 0]),
-        ("count_over_time(m[15s:10s])", vec![2, 4, 4]),
+        ("count_over_time(m[15s:10s])", vec![]),
     ];
     for (text, per_step) in cases {
         let reused = |per_step_stats| {
@@ -481,7 +481,7 @@ fn reads_are_counted_per_step_on_request() {
     let outcome =
         block_on(engine.range(&TenantId::anonymous(), "sum(count_over_time(m[15s]))", range, options)).unwrap();
     assert_eq!(outcome.stats.samples_per_step, Some(vec![(0, 2), (10_000, 4), (20_000, 4)]));
-    assert_eq!(outcome.stats.total_queryable_samples, 10);
+    assert_eq!((outcome.stats.total_queryable_samples, outcome.stats.series_touched), (10, 2));
     assert!(outcome.stats.peak_samples >= 6);
 }
 

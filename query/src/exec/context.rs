@@ -184,9 +184,6 @@ impl QueryContext {
 
     /// Counts a selection that is about to be read. Fails if the query then exceeds a limit of its scope.
     pub fn count_selection(&self, selection: &dyn Selection) -> Result<()> {
-        if !self.fetch_counter.is_limited() {
-            return Ok(());
-        }
         let chunk_bytes = if self.fetch_counter.limits_bytes() { selection.estimate().bytes } else { 0 };
         self.fetch_counter.add(Fetched { series: selection.series_count() as u64, chunk_bytes }).map_err(fail)
     }

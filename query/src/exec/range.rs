@@ -85,6 +85,10 @@ impl RangeEval {
             query.annotations.add_function_annotations(annotations, &self.arg_spans);
         }
 
+        // The samples behind the results of a subquery have been counted already.
+        if self.is_over_subquery {
+            return Ok(());
+        }
         if self.kernel.window().selection == Selection::Plain && !query.counts_per_step() {
             call.count_read(self.kernel.samples_read());
             call.count_reused(self.reused_floats(samples.floats.ts));
@@ -118,9 +122,6 @@ impl RangeEval {
     fn reused_floats(&self, ts: &[TimestampMs]) -> u64 {
         let grid = self.kernel.grid();
         let window = self.kernel.window();
-        if self.is_over_subquery {
-            return self.kernel.samples_read();
-        }
         let overlap = grid.n > 1 && (window.at_ms.is_some() || grid.step_ms < window.range_ms);
         if !overlap {
             return 0;
@@ -156,7 +157,7 @@ impl RangeEval {
             }
 
             let read = weight(first..end);
-            let reused = if self.is_over_subquery { read } else { read - weight(first.max(previous_end)..end) };
+            let reused = read - weight(first.max(previous_end)..end);
             total += read;
             total_reused += reused;
             per_step.extend(call.query.counts_per_step().then_some((read, reused)));

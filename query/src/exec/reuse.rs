@@ -1,5 +1,5 @@
-//! Counts the samples that a query has used without reading them anew: those that an earlier window has already had, and the
-//! results of subqueries. `samplesRead` of the statistics is `totalQueryableSamples` without them.
+//! Counts the samples that a query has used without reading them anew: those that an earlier window has already had.
+//! `samplesRead` of the statistics is `totalQueryableSamples` without them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

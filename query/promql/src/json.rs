@@ -7,11 +7,11 @@ use crate::ast::{
     Aggregate, AtModifier, Binary, Call, Expr, ExprKind, MatrixSelector, NumberLiteral, Subquery, Unary,
     VectorMatching, VectorSelector,
 };
-use crate::duration::DurationValue;
+use crate::duration::{DurationExpr, DurationExprKind, DurationValue};
 use crate::functions::{Arity, Function};
 
 impl Expr {
-    /// Returns the tree as JSON. Durations are in milliseconds, and those that depend on the query's times are 0.
+    /// Returns the tree as JSON. Durations are in milliseconds, and those that are expressions are 0 beside their tree.
     pub fn to_json(&self) -> Value {
         // Each kind has its own function, to keep the stack frame of this recursion small.
         match &self.kind {
@@ -42,6 +42,7 @@ fn number_json(literal: &NumberLiteral) -> Value {
 fn matrix_json(matrix: &MatrixSelector) -> Value {
     let mut json = selector_json("matrixSelector", &matrix.selector);
     json["range"] = duration_json(&matrix.range);
+    json["rangeExpr"] = arithmetic_json(&matrix.range);
     json
 }
 
@@ -51,6 +52,9 @@ fn subquery_json(subquery: &Subquery) -> Value {
         ("range", duration_json(&subquery.range)),
         ("offset", duration_json(&subquery.offset)),
         ("step", subquery.step.as_ref().map_or(json!(0), duration_json)),
+        ("rangeExpr", arithmetic_json(&subquery.range)),
+        ("offsetExpr", arithmetic_json(&subquery.offset)),
+        ("stepExpr", subquery.step.as_ref().map_or(Value::Null, arithmetic_json)),
         ("timestamp", timestamp_json(subquery.at)),
         ("startOrEnd", start_or_end_json(subquery.at)),
     ];
@@ -93,6 +97,7 @@ fn selector_json(kind: &str, selector: &VectorSelector) -> Value {
         "type": kind,
         "name": selector.name.as_deref().unwrap_or_default(),
         "offset": duration_json(&selector.offset),
+        "offsetExpr": arithmetic_json(&selector.offset),
         "matchers": selector.matchers.iter().map(matcher_json).collect::<Vec<_>>(),
         "timestamp": timestamp_json(selector.at),
         "startOrEnd": start_or_end_json(selector.at),
@@ -133,6 +138,31 @@ fn duration_json(value: &DurationValue) -> Value {
         DurationValue::Ms(ms) => json!(ms),
         DurationValue::Expr(_) => json!(0),
     }
+}
+
+fn arithmetic_json(value: &DurationValue) -> Value {
+    match value {
+        DurationValue::Ms(_) => Value::Null,
+        DurationValue::Expr(expr) => duration_expr_json(expr),
+    }
+}
+
+fn duration_expr_json(expr: &DurationExpr) -> Value {
+    let (op, lhs, rhs) = match &expr.kind {
+        DurationExprKind::Number(NumberLiteral { value, is_duration }) => {
+            return object(
+                "numberLiteral",
+                [("val", number::format_f(*value).into()), ("duration", (*is_duration).into())],
+            );
+        }
+        DurationExprKind::Step => ("step", None, None),
+        DurationExprKind::Range => ("range", None, None),
+        DurationExprKind::Plus(inner) => ("+", None, Some(inner)),
+        DurationExprKind::Minus(inner) => ("-", None, Some(inner)),
+        DurationExprKind::Binary { op, lhs, rhs } => (op.as_str(), Some(lhs), Some(rhs)),
+    };
+    let [lhs, rhs] = [lhs, rhs].map(|side| side.map_or(Value::Null, |side| duration_expr_json(side)));
+    object("durationExpr", [("op", op.into()), ("lhs", lhs), ("rhs", rhs), ("wrapped", expr.wrapped.into())])
 }
 
 fn timestamp_json(at: Option<AtModifier>) -> Value {

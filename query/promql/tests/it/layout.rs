@@ -65,10 +65,11 @@ fn long_expressions_are_split_and_indented() {
 fn syntax_trees_are_serialized_as_json() {
     let selector = json!({
         "type": "vectorSelector", "name": "a", "offset": -300_000, "timestamp": 1500, "startOrEnd": null,
-        "anchored": false, "smoothed": false,
+        "anchored": false, "smoothed": false, "offsetExpr": null,
         "matchers": [{"name": "__name__", "type": "=", "value": "a"}, {"name": "b", "type": "=~", "value": "c.*"}],
     });
     let number = |text: &str| json!({"type": "numberLiteral", "val": text});
+    let minute = json!({"type": "numberLiteral", "val": "60", "duration": true});
     for (text, expected) in [
         ("1.5", number("1.5")),
         ("-Inf", number("-Inf")),
@@ -81,7 +82,8 @@ fn syntax_trees_are_serialized_as_json() {
             "{x=\"y\"}[5m] @ end() offset (1m+1m)",
             json!({
                 "type": "matrixSelector", "name": "", "offset": 0, "range": 300_000, "timestamp": null,
-                "startOrEnd": "end", "anchored": false, "smoothed": false,
+                "startOrEnd": "end", "anchored": false, "smoothed": false, "rangeExpr": null,
+                "offsetExpr": {"type": "durationExpr", "op": "+", "lhs": minute, "rhs": minute, "wrapped": true},
                 "matchers": [{"name": "x", "type": "=", "value": "y"}],
             }),
         ),
@@ -89,7 +91,7 @@ fn syntax_trees_are_serialized_as_json() {
             "vector(1)[5m:30s] @ start()",
             json!({
                 "type": "subquery", "range": 300_000, "step": 30_000, "offset": 0, "timestamp": null,
-                "startOrEnd": "start",
+                "startOrEnd": "start", "rangeExpr": null, "offsetExpr": null, "stepExpr": null,
                 "expr": {
                     "type": "call", "args": [number("1")],
                     "func": {"name": "vector", "argTypes": ["scalar"], "variadic": 0, "returnType": "vector"},

@@ -47,7 +47,7 @@ check_rollouts() { run "$PHAROS" --rollouts=4; }
 
 check_clouds() {
 	need ip openssl unshare
-	need_version promtool 3.16
+	need_version promtool 3.17
 	run "$(command -v promtool)"
 }
 

@@ -49,13 +49,18 @@ fields! { "camelCase"
         storage_profile: StorageProfile,
         os_profile: OsProfile,
         network_profile: NetworkProfile,
+        instance_view: InstanceView,
     }
+    struct InstanceView { statuses: Vec<Status>, }
+    struct Status { code: String, }
+    struct ScaleSet { id: String, name: String, properties: ScaleSetProperties, }
+    struct ScaleSetProperties { orchestration_mode: String, }
     struct HardwareProfile { vm_size: String, }
     struct StorageProfile { os_disk: OsDisk, }
     struct OsDisk { os_type: String, }
     struct OsProfile { computer_name: String, }
     struct NetworkProfile { network_interfaces: Vec<Resource>, }
-    struct Resource { id: String, name: String, }
+    struct Resource { id: String, }
 
     struct Interface { properties: InterfaceProperties, }
     struct InterfaceProperties { primary: Option<bool>, ip_configurations: Vec<IpConfiguration>, }
@@ -115,6 +120,8 @@ pub(super) struct AzureDiscovery {
     tokens: AzureTokens,
     /// Cached network interfaces by ID, each with the number of the refresh at which it expires.
     interfaces: BTreeMap<String, (Interface, u64)>,
+    /// The last known power states of the machines outside uniform scale sets, by their ID in lower case.
+    power_states: BTreeMap<String, String>,
     refreshes: u64,
 }
 
@@ -144,13 +151,23 @@ impl Poll for AzureDiscovery {
         let context = options.context.clone();
         let tokens = AzureTokens::new(identity, cloud.authority, cloud.resource, clouds.clone(), context)?;
         let client = ApiClient::new(config.http.clone(), options, config.refresh_interval.as_std())?;
-        Ok(Self { config, cloud, clouds, client, tokens, interfaces: BTreeMap::new(), refreshes: 0 })
+        Ok(Self {
+            config,
+            cloud,
+            clouds,
+            client,
+            tokens,
+            interfaces: BTreeMap::new(),
+            power_states: BTreeMap::new(),
+            refreshes: 0,
+        })
     }
 
     async fn refresh(&mut self) -> Result<Vec<TargetGroup>, RefreshError> {
         self.refreshes += 1;
         let machines = self.machines().await?;
         self.load_interfaces(&machines).await?;
+        self.load_power_states().await;
         let targets = machines.iter().map(|member| self.target(member)).collect::<Result<Vec<_>, _>>()?;
         Ok(vec![group("", targets.into_iter().flatten().collect())])
     }
@@ -167,19 +184,36 @@ impl AzureDiscovery {
             name => format!("/resourceGroups/{name}"),
         };
         let compute = format!("/subscriptions/{}{of_group}/providers/Microsoft.Compute", self.config.subscription_id);
-        let machines: Vec<Machine> = self.list(&format!("{compute}/virtualMachines")).await?;
+        let machines: Vec<Machine> = self.list(&format!("{compute}/virtualMachines"), &[]).await?;
         let mut all: Vec<_> =
             machines.into_iter().map(|machine| Member { machine, scale_set: String::new() }).collect();
-        for set in self.list::<Resource>(&format!("{compute}/virtualMachineScaleSets")).await? {
-            let machines = self.list(&format!("{}/virtualMachines", set.id)).await?.into_iter();
+        for set in self.list::<ScaleSet>(&format!("{compute}/virtualMachineScaleSets"), &[]).await? {
+            // A flexible set refuses to expand its machines, which are also listed on their own.
+            let is_flexible = set.properties.orchestration_mode == "Flexible";
+            let query: &[_] = if is_flexible { &[] } else { &[("$expand", "instanceView")] };
+            let machines = self.list(&format!("{}/virtualMachines", set.id), query).await?.into_iter();
             all.extend(machines.map(|machine| Member { machine, scale_set: set.name.clone() }));
         }
         Ok(all)
     }
 
+    /// Keeps the last known states after a failure, so that throttling does not change the labels of all targets.
+    async fn load_power_states(&mut self) {
+        let path =
+            format!("/subscriptions/{}/providers/Microsoft.Compute/virtualMachines", self.config.subscription_id);
+        match self.list::<Machine>(&path, &[("statusOnly", "true")]).await {
+            Ok(machines) => {
+                let state = |machine: &Machine| Some((machine.id.to_lowercase(), power_state(machine)?.to_owned()));
+                self.power_states = machines.iter().filter_map(state).collect();
+            }
+            Err(error) => warn!(%error, "cannot list the power states of virtual machines"),
+        }
+    }
+
     /// Returns the items of all pages of a list.
-    async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, RefreshError> {
+    async fn list<T: DeserializeOwned>(&self, path: &str, query: &[(&str, &str)]) -> Result<Vec<T>, RefreshError> {
         let mut url = self.url(path, COMPUTE)?;
+        url.query_pairs_mut().extend_pairs(query);
         let mut all = Vec::new();
         for _ in 0..PAGES_MAX {
             let page: Page<T> = self.get(&url).await?;
@@ -286,6 +320,8 @@ impl AzureDiscovery {
             labels.set("machine_location", &machine.location);
             labels.set("machine_resource_group", resource_group(&machine.id));
             labels.set("machine_size", &machine.properties.hardware_profile.vm_size);
+            let listed = || self.power_states.get(&machine.id.to_lowercase()).map(String::as_str);
+            labels.set("machine_state", power_state(machine).or_else(listed).unwrap_or_default());
             labels.set("machine_scale_set", scale_set);
             labels.set("machine_private_ip", private);
             labels.set("machine_public_ip", public);
@@ -294,6 +330,10 @@ impl AzureDiscovery {
 
         Ok(None)
     }
+}
+
+fn power_state(machine: &Machine) -> Option<&str> {
+    machine.properties.instance_view.statuses.iter().find_map(|status| status.code.strip_prefix("PowerState/"))
 }
 
 /// Extracts the resource group from a resource ID: `/subscriptions/S/resourceGroups/G/…`.

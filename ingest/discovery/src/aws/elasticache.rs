@@ -16,11 +16,18 @@ const SERVERLESS: Fields = Fields {
     plain: "
 ARN CreateTime DailySnapshotTime Description Engine FullEngineVersion KmsKeyId MajorEngineVersion
 SnapshotRetentionLimit Status UserGroupId",
-    // Some of these label names lack an underscore, as they do in Prometheus.
     renamed: &[
         ("name", "/ServerlessCacheName"),
         ("endpoint_address", "/Endpoint/Address"),
         ("endpoint_port", "/Endpoint/Port"),
+        ("reader_endpoint_address", "/ReaderEndpoint/Address"),
+        ("reader_endpoint_port", "/ReaderEndpoint/Port"),
+        ("cache_usage_limit_data_storage_maximum", "/CacheUsageLimits/DataStorage/Maximum"),
+        ("cache_usage_limit_data_storage_minimum", "/CacheUsageLimits/DataStorage/Minimum"),
+        ("cache_usage_limit_data_storage_unit", "/CacheUsageLimits/DataStorage/Unit"),
+        ("cache_usage_limit_ecpu_per_second_maximum", "/CacheUsageLimits/ECPUPerSecond/Maximum"),
+        ("cache_usage_limit_ecpu_per_second_minimum", "/CacheUsageLimits/ECPUPerSecond/Minimum"),
+        // Prometheus keeps the misspelled names that it had before 3.17.
         ("endpoint_reader_address", "/ReaderEndpoint/Address"),
         ("endpoint_reader_port", "/ReaderEndpoint/Port"),
         ("cache_usage_limit_data_storagemaximum", "/CacheUsageLimits/DataStorage/Maximum"),

@@ -1,6 +1,7 @@
 //! Compares discovered labels with those of Prometheus. The fixtures in `testdata` hold the output of promtool 3.16,
-//! one target per line. The addresses of Kubernetes load balancers and the transfer quota of Linode were edited to
-//! follow 3.17. The fixture of Amazon MQ was written from the source of 3.17, and not by promtool.
+//! one target per line. The addresses of Kubernetes load balancers, the transfer quota of Linode, the power states of
+//! Azure and the limits of ElastiCache were edited to follow 3.17.
+//! The fixture of Amazon MQ was written from the source of 3.17, and not by promtool.
 //!
 //! Set `PHAROS_PROMTOOL=/path/to/promtool` to run promtool instead of reading the fixtures, and
 //! `PHAROS_PROMTOOL_RENEW=1` to save its output. promtool queries the same loopback server. Run the tests under

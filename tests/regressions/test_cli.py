@@ -261,3 +261,21 @@ def test_https_on_a_plain_port_is_explained(group, pharos, tmp_path):
 def test_a_flag_of_the_server_without_the_subcommand_names_it(pharos):
     done = run(pharos, "--config.file=prometheus.yml")
     assert done.returncode == 2 and "run `pharos server`" in done.stderr, done
+
+
+@pytest.mark.parametrize(
+    "template, valid, invalid",
+    [
+        ("scrape_configs: [{job_name: j, metric_relabel_configs: [{target_label: __type__, replacement: X}]}]", "gauge", "gage"),
+        (
+            "alerting: {alertmanagers: [{static_configs: [{targets: [a]}], relabel_configs: [{target_label: __address__, replacement: X}]}]}",
+            "b",
+            "http://b",
+        ),
+    ],
+)
+def test_relabeling_that_promtool_refuses_fails_the_check(pharos, tmp_path, template, valid, invalid):
+    for replacement, code in [(valid, 0), (invalid, 1)]:
+        (tmp_path / "prometheus.yml").write_text(template.replace("X", f"'{replacement}'"))
+        done = run(pharos, "check", "config", tmp_path / "prometheus.yml")
+        assert done.returncode == code, done

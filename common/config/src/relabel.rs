@@ -182,6 +182,13 @@ impl RelabelConfig {
             return refuse(format!("{} is invalid 'replacement' for {action} action", quote(&self.replacement)));
         }
 
+        let sets_type = action == A::Replace && self.target_label == TYPE_LABEL;
+        let is_type = MetricType::parse(&self.replacement).is_some_and(|parsed| parsed.as_str() == self.replacement);
+        if sets_type && !is_type && !self.replacement.is_empty() && !self.replacement.contains('$') {
+            let replacement = quote(&self.replacement);
+            return refuse(format!("{replacement} is invalid 'replacement' for {action} action on {TYPE_LABEL}"));
+        }
+
         let plain = self.modulus == 0 && self.separator == DEFAULT_SEPARATOR && self.replacement == DEFAULT_REPLACEMENT;
         if equal && !(plain && self.regex.is_zero()) {
             return refuse(format!(

@@ -122,6 +122,8 @@ pub enum CompositeError {
     UnknownField(String),
     #[error("duplicate composite field {0:?}")]
     RepeatedField(&'static str),
+    #[error("composite fields must appear in specification order: {0:?} comes too late")]
+    FieldOrder(&'static str),
     #[error("missing required field: {0}")]
     MissingField(&'static str),
     #[error("invalid {field}: {reason}")]

@@ -3,7 +3,8 @@
 
 use pharos_config::discovery::{FileSdConfig, TargetGroup};
 use pharos_config::error::Invalid;
-use pharos_config::{Loaded, ScrapeConfig};
+use pharos_config::relabel::{self, RelabelConfig};
+use pharos_config::{Loaded, NameValidation, ScrapeConfig};
 use pharos_discovery::read_groups;
 use pharos_fs::ConfigFiles;
 use pharos_model::LabelSet;
@@ -25,8 +26,13 @@ pub fn check_files(loaded: &Loaded, fs: &dyn ConfigFiles) -> Result<Vec<String>,
         check_targets(&found, job)?;
         check_targets(&job.discovery.static_configs, job)?;
     }
+
+    let validation = loaded.config.global.metric_name_validation_scheme.unwrap_or(NameValidation::Utf8);
     for manager in &loaded.config.alerting.alertmanagers {
-        target_files(&manager.discovery.file_sd_configs, "alertmanager config", fs, &mut odd)?;
+        let found = target_files(&manager.discovery.file_sd_configs, "alertmanager config", fs, &mut odd)?;
+        for target in found.iter().chain(&manager.discovery.static_configs).flat_map(TargetGroup::label_sets) {
+            check_alertmanager(&target, &manager.relabel_configs, validation)?;
+        }
     }
     Ok(odd)
 }
@@ -57,6 +63,16 @@ fn target_files(
 
 fn check_targets(groups: &[TargetGroup], job: &ScrapeConfig) -> Result<(), Invalid> {
     groups.iter().flat_map(|group| targets_of(group, job)).try_for_each(|made| made.map(drop))
+}
+
+fn check_alertmanager(target: &LabelSet, rules: &[RelabelConfig], validation: NameValidation) -> Result<(), Invalid> {
+    let mut labels = target.to_builder();
+    let is_kept = relabel::process(&mut labels, rules, validation);
+    let address = labels.get("__address__").unwrap_or_default();
+    if is_kept && (address.is_empty() || address.contains('/')) {
+        return Err(Invalid::new(format!("{} is not a valid hostname of an Alertmanager", quote(address))));
+    }
+    Ok(())
 }
 
 /// A discovered address before and after relabelling.

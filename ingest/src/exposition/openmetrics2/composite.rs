@@ -37,16 +37,21 @@ type Result<T, E = CompositeError> = std::result::Result<T, E>;
 struct Fields<'t>(Vec<(&'static str, &'t str)>);
 
 impl<'t> Fields<'t> {
+    /// The fields must be in the order of `known`.
     fn read(text: &'t str, known: &[&'static str]) -> Result<Self> {
         let inner = text.strip_prefix('{').and_then(|text| text.strip_suffix('}')).ok_or(CompositeError::Malformed)?;
         let mut fields = Vec::new();
         let mut rest = Some(inner).filter(|inner| !inner.is_empty());
         while let Some(text) = rest {
             let (name, text) = text.split_once(':').ok_or(CompositeError::Malformed)?;
-            let known = known.iter().find(|known| **known == name);
-            let name = *known.ok_or_else(|| CompositeError::UnknownField(name.to_owned()))?;
+            let at = known.iter().position(|known| *known == name);
+            let at = at.ok_or_else(|| CompositeError::UnknownField(name.to_owned()))?;
+            let name = known[at];
             if fields.iter().any(|(other, _)| *other == name) {
                 return Err(CompositeError::RepeatedField(name));
+            }
+            if fields.iter().any(|(earlier, _)| known[at..].contains(earlier)) {
+                return Err(CompositeError::FieldOrder(name));
             }
 
             let end = if text.starts_with('[') {

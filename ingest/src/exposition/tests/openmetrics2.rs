@@ -65,7 +65,7 @@ fn other_samples_are_as_in_version_1() {
 #[test]
 fn a_native_histogram_comes_in_the_form_that_is_wanted() {
     let value = "count:12,sum:5.5,schema:3,zero_threshold:0.001,zero_count:2,\
-                 positive_spans:[0:3,2:1],positive_buckets:[1,2,1,3],negative_spans:[1:1],negative_buckets:[3]";
+                 negative_spans:[1:1],negative_buckets:[3],positive_spans:[0:3,2:1],positive_buckets:[1,2,1,3]";
     let with = |forms, value: &str| read(forms, &format!("# TYPE h histogram\nh {{{value}}} # {{}} 2 4")).split_off(1);
     let both = format!("{value},bucket:[1:5,+Inf:12]");
     let native = with(NATIVE, value);
@@ -184,6 +184,7 @@ fn input_that_prometheus_rejects_is_rejected() {
         ("# HELP a b\r".to_owned(), "unexpected carriage return"),
         (of_histogram("3"), "does not fit the metric type histogram"),
         (of_histogram("{}"), "missing required field: bucket"),
+        (of_histogram("{sum:1,count:1,bucket:[+Inf:1]}"), "must appear in specification order"),
         (of_histogram("{sum:1,bucket:[+Inf:1]}"), "missing required field: count"),
         (of_histogram("{count:1,sum:1,bucket:[1:1]}"), "must include a +Inf threshold"),
         (of_histogram("{count:1,sum:1,bucket:[2:1,1:1,+Inf:1]}"), "invalid bucket: \"1:1\""),

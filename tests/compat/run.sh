@@ -11,7 +11,7 @@ list_skips_on_exit
 python="${PYTHON:-python3}"
 all_checks=(
 	alert_storm backup_copies cardinality ha_pair rollouts
-	clouds import_blocks jdbc many_queues otlp pushgateway remote_read remote_write zookeeper
+	clouds import_blocks jdbc many_queues otlp paths pushgateway remote_read remote_write zookeeper
 )
 
 # has_version PROGRAM OLDEST: succeeds if the program is at least of this version.
@@ -69,6 +69,11 @@ check_many_queues() {
 check_otlp() {
 	need_version prometheus 3.16
 	need_module opentelemetry.proto
+	run "$PHAROS" prometheus
+}
+
+check_paths() {
+	need_version prometheus 3.17
 	run "$PHAROS" prometheus
 }
 

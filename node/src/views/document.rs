@@ -93,7 +93,8 @@ fn view_name(name: &str) -> Result<TenantId, String> {
 impl ViewConfig {
     fn validate(&self, views: &[String]) -> Result<(), String> {
         // PromQL gives these labels a meaning.
-        if !is_legacy_label_name(&self.label) || self.label.starts_with("__") || self.label == "le" {
+        let is_plain = is_legacy_label_name(&self.label.replace('.', "_"));
+        if !is_plain || self.label.starts_with("__") || self.label == "le" {
             return Err(format!("`{}` cannot be its label: use a plain name, such as `region`", self.label));
         }
         let entries = self.sources.len() + self.tenant_patterns.len();

@@ -156,6 +156,12 @@ impl NativeParts {
         has_zero || !self.positive.is_empty() || !self.negative.is_empty()
     }
 
+    /// Returns whether an exposed histogram has float counts. Only its buckets show that if all counts are zero.
+    pub(crate) fn has_float_counts(&self) -> bool {
+        let has_buckets = !self.positive.counts.is_empty() || !self.negative.counts.is_empty();
+        has_buckets || self.count.float > 0.0 || self.zero_count.float > 0.0
+    }
+
     /// Returns the number of counts, spans and bounds.
     pub(crate) fn entries(&self) -> usize {
         let of_side = |side: &Side| side.spans.len() + side.deltas.len() + side.counts.len();

@@ -130,7 +130,7 @@ impl<'a> Metric<'a> {
     pub(super) fn take_native(&mut self) -> Result<Native> {
         let mut parts = std::mem::take(&mut self.native);
         (parts.count.integer, parts.count.float, parts.sum) = (self.count, self.count_float, self.sum);
-        let is_float = parts.count.float > 0.0 || parts.zero_count.float > 0.0;
+        let is_float = parts.has_float_counts();
         parts.finish(is_float).map_err(|reason| ParseErrorKind::Histogram(reason.to_string()))
     }
 

@@ -34,7 +34,7 @@ mod state;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -176,6 +176,7 @@ pub struct Partition {
     released: Mutex<Growth>,
     /// See [`Self::set_clock`].
     clock_s: AtomicU32,
+    clock_ms: AtomicI64,
     copies: CopyBudget,
     captures: PendingCaptures,
 }
@@ -218,6 +219,7 @@ impl Partition {
             growth: Mutex::default(),
             released: Mutex::default(),
             clock_s: AtomicU32::new(ended::NO_TIME),
+            clock_ms: AtomicI64::new(0),
             copies: CopyBudget::default(),
             captures: PendingCaptures::default(),
         };

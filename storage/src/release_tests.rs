@@ -36,7 +36,7 @@ fn end(node: &TestNode, name: &str, ts: TimestampMs) {
 }
 
 fn sweep_at(node: &TestNode, seconds: u64) {
-    node.partition.set_clock(Duration::from_secs(seconds));
+    node.partition.set_clock(Duration::from_secs(seconds), 0);
     node.partition.sweep(None);
 }
 
@@ -140,12 +140,33 @@ fn a_series_is_silent_after_two_of_its_intervals_and_half_a_minute() {
 }
 
 #[test]
+fn series_whose_arrival_was_missed_are_judged_by_their_timestamps() {
+    let mut node = TestNode::new();
+    for (name, ts) in [("ended", 0), ("ended", 15_000), ("live", 45_000), ("live", 60_000), ("once", 0)] {
+        node.append(&series(name), ts, 1.0);
+    }
+    node.reopen_partition();
+    node.partition.set_clock(Duration::ZERO, 75_000);
+    assert_eq!(active(&node), 2);
+
+    // Both samples are old, but only the second reaches a replica that is catching up.
+    node.partition.set_clock(Duration::from_secs(1), 600_000);
+    for (name, proposed_ms) in [("lagging", 600_000), ("replayed", 100_000)] {
+        apply(&node, AppendLimits::NONE, |record| {
+            record.set_time(record::RecordTime::of(proposed_ms, proposed_ms));
+            record.push_fresh(&series(name), 100_000, 1.0);
+        });
+    }
+    assert_eq!(active(&node), 3);
+}
+
+#[test]
 fn a_regular_series_is_awaited_until_its_next_sample() {
     let node = TestNode::new();
     let awaits_after = |second: u64| {
         sweep_at(&node, second);
         node.append(&series("m"), second as i64 * 1_000, 1.0);
-        node.partition.set_clock(Duration::from_secs(second + 5));
+        node.partition.set_clock(Duration::from_secs(second + 5), 0);
         [5, 6].map(|awaited_s| {
             node.partition.sweep(Some(Duration::from_secs(awaited_s)));
             node.partition.ending_bytes().unwrap().awaited > 0

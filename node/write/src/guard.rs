@@ -165,6 +165,8 @@ impl MemoryGuard {
         let topology = self.local.cluster.meta().topology().latest();
         let mut state = self.state.lock();
         let now = self.clock.monotonic();
+        let now_ms = self.clock.now_ms();
+        stores.iter().for_each(|(_, store)| store.set_clock(now, now_ms));
         state.peers.extend(reports.into_iter().map(|(node, report)| (node, (report, now))));
         state.peers.retain(|node, _| topology.current_members().any(|member| member.spec.id == *node));
         for (report, _) in state.peers.values_mut().filter(|(_, at)| now.saturating_sub(*at) > REPORT_AGE_MAX) {
@@ -262,7 +264,6 @@ impl State {
 
         let previous = std::mem::take(&mut self.ending);
         for (id, store) in stores {
-            store.set_clock(now);
             if is_sweep_due {
                 store.sweep(self.hold.held_for(now));
             }

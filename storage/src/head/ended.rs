@@ -1,7 +1,8 @@
 //! Tracks which series have ended: by a staleness marker, or because their samples have stopped arriving.
 //!
 //! Markers are replicated state, so applying a record may depend on them. Silence is measured by this replica's clock.
-//! It does not depend on timestamps, so a sender that lags or backfills is not silent.
+//! It does not depend on timestamps, so a sender that lags or backfills is not silent. Only a sample whose arrival the
+//! replica has missed, as after a restart or a move, is taken to have arrived at its timestamp.
 
 use pharos_model::sample::STALE_NAN_BITS;
 use pharos_model::{LabelSet, TimestampMs};
@@ -22,7 +23,7 @@ const OVERDUE_EXTRA_S: u16 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
-    /// This process has not seen a sample arrive yet.
+    /// This process has not seen the last sample arrive.
     Unknown,
     /// The last sample arrived at `at_s`, in seconds of a clock that wraps. An interval of 0 is unknown.
     Seen {
@@ -36,8 +37,11 @@ pub(super) enum Activity {
 
 #[derive(Debug, Default)]
 pub(super) struct EndedSeries {
-    /// `None` until the node measures time for this head, as during a replay.
+    /// `None` while the samples that are applied have arrived at an unknown time, as during a replay.
     now_s: Option<u16>,
+    swept_at_s: Option<u16>,
+    /// Whether a sweep has judged all series that were restored or replayed.
+    is_judged: bool,
     markers: RoaringBitmap,
     silent: RoaringBitmap,
     overdue: u64,
@@ -75,7 +79,7 @@ impl Head {
     /// Records that a sample has arrived, whether or not it will be stored.
     #[inline]
     pub(super) fn note_arrival(&mut self, slot: Slot, ts: TimestampMs) {
-        let Some(now_s) = self.ended.now_s else { return };
+        let Some(now_s) = self.ended.now_s else { return self.forget_arrival(slot) };
         let series = &mut self.series[slot.0 as usize];
         let by_arrival_s = match series.activity {
             Activity::Seen { at_s, .. } if at_s == now_s => return,
@@ -98,13 +102,22 @@ impl Head {
         series.activity = Activity::Seen { at_s: now_s, interval_s };
     }
 
+    #[cold]
+    fn forget_arrival(&mut self, slot: Slot) {
+        self.ended.is_judged = false;
+        if self.series[slot.0 as usize].activity != Activity::Marker {
+            self.set_activity(slot, Activity::Unknown);
+        }
+    }
+
     /// Records the bits of a series' new newest sample, or of its sum if it is a histogram.
     #[inline]
     pub(super) fn note_newest(&mut self, slot: Slot, bits: u64) {
         if bits == STALE_NAN_BITS {
             self.set_activity(slot, Activity::Marker);
         } else if self.series[slot.0 as usize].activity == Activity::Marker {
-            self.set_activity(slot, Activity::Unknown);
+            let seen = self.ended.now_s.map(|at_s| Activity::Seen { at_s, interval_s: 0 });
+            self.set_activity(slot, seen.unwrap_or(Activity::Unknown));
         }
     }
 
@@ -121,25 +134,30 @@ impl Head {
         }
     }
 
+    /// Returns whether the counts may include series that ended before a restart or a move.
+    pub(crate) fn lacks_sweep(&self, now_s: u16) -> bool {
+        !self.ended.is_judged && self.ended.swept_at_s != Some(now_s)
+    }
+
     /// Finds the series that have become silent, and counts those that are overdue. A series with a known interval is
     /// also awaited if it has had no sample in the last `awaited_s` seconds.
-    pub(crate) fn sweep(&mut self, now_s: u16, awaited_s: u16) {
+    pub(crate) fn sweep(&mut self, now_s: u16, now_ms: TimestampMs, awaited_s: u16) {
         let mut silent = Vec::new();
         let mut overdue = 0;
         let mut awaited = 0;
         for slot in self.index.live_slots() {
             match self.series[slot as usize].activity {
+                Activity::Unknown if self.was_silent(Slot(slot), now_ms) => silent.push(Slot(slot)),
                 Activity::Unknown => {
                     self.series[slot as usize].activity = Activity::Seen { at_s: now_s, interval_s: 0 }
                 }
                 Activity::Seen { at_s, interval_s } => {
                     let idle_s = now_s.wrapping_sub(at_s);
                     let interval_s = u16::from(interval_s);
-                    let silence_s = if interval_s == 0 { SILENCE_DEFAULT_S } else { 2 * interval_s + SILENCE_EXTRA_S };
                     let is_overdue = interval_s > 0 && idle_s > interval_s + OVERDUE_EXTRA_S;
                     let is_awaited = is_overdue || (interval_s > 0 && idle_s >= awaited_s);
 
-                    if idle_s >= silence_s && self.can_release(Slot(slot)) {
+                    if idle_s >= silence_s(interval_s) && self.can_release(Slot(slot)) {
                         silent.push(Slot(slot));
                     } else if is_awaited && self.can_release(Slot(slot)) {
                         overdue += u64::from(is_overdue);
@@ -152,6 +170,18 @@ impl Head {
 
         silent.into_iter().for_each(|slot| self.set_activity(slot, Activity::Silent));
         (self.ended.overdue, self.ended.awaited) = (overdue, awaited);
+        self.ended.swept_at_s = Some(now_s);
+        self.ended.is_judged = true;
+    }
+
+    /// Returns whether a series would be silent if its samples had arrived at their timestamps.
+    fn was_silent(&self, slot: Slot, now_ms: TimestampMs) -> bool {
+        let chunk = &self.series[slot.0 as usize].chunk;
+        let newest_ts = chunk.newest_ts();
+        let interval_ms = chunk.previous_ts().map_or(0, |ts| newest_ts.abs_diff(ts));
+        let interval_s = u8::try_from(interval_ms.div_ceil(1_000)).unwrap_or(u8::MAX);
+        let silence_ms = i64::from(silence_s(interval_s.into())) * 1_000;
+        newest_ts != TimestampMs::MIN && now_ms.saturating_sub(newest_ts) >= silence_ms && self.can_release(slot)
     }
 
     /// Returns false for a total of delta histograms that may continue, because nothing else could keep that total.
@@ -200,4 +230,9 @@ impl Head {
             self.set_activity(slot, activity);
         }
     }
+}
+
+/// Returns the time without a sample after which a series is silent. An interval of 0 is unknown.
+fn silence_s(interval_s: u16) -> u16 {
+    if interval_s == 0 { SILENCE_DEFAULT_S } else { 2 * interval_s + SILENCE_EXTRA_S }
 }

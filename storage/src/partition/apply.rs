@@ -97,14 +97,14 @@ impl Partition {
         match command {
             Command::Append(record) => {
                 let (head, mut shared) = state.head_for_append(&record.tenant);
-                head.set_clock(self.now_s());
+                head.set_clock(self.arrival_s(record.time));
                 let late_from_ms = head.late_from_ms(&record);
                 let (mut response, mut counts) = head.append(&record, &mut shared, others_bytes, |series, bytes| {
                     self.growth.lock().add(&record.tenant, series, bytes);
                 });
 
                 if let Some(from_ms) = late_from_ms.filter(|_| !response.rejected.is_empty()) {
-                    state.append_late(&record, from_ms, self.now_s(), &mut response, &mut counts);
+                    state.append_late(&record, from_ms, self.arrival_s(record.time), &mut response, &mut counts);
                 }
 
                 if counts.damaged_chunks > 0 {

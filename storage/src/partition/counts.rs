@@ -14,6 +14,7 @@ const LATE_SERIES_VISITED_MAX: u64 = 1024;
 impl Partition {
     /// Returns the number of series in the tenant's heads, and adds those of each metric to its entry in `metrics`.
     pub fn count_series<'a>(&self, tenant: &TenantId, metrics: impl Iterator<Item = (&'a String, &'a mut u64)>) -> u64 {
+        self.sweep_if_restored(tenant);
         let state = self.state.read();
         let Some(head) = state.head(tenant) else { return 0 };
         let late = only_late_series(&state, tenant, head);

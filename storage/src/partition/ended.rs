@@ -4,17 +4,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pharos_model::{BlockSpan, TenantId};
+use pharos_model::{BlockSpan, TenantId, TimestampMs};
 
 use super::Partition;
 use super::late_heads::LateHeads;
 use super::memory::LOCK_WAIT_MAX;
 use super::state::State;
 use crate::head::{EndedCounts, Head, HeadSelection};
-use crate::record;
+use crate::record::{self, RecordTime};
 
 /// Maximum number of series in one release, so that its command fits into a Raft log entry.
 const CHOSEN_SERIES_MAX: usize = 100_000;
+/// A record that was proposed longer ago is being replayed, or reaches a replica that is catching up.
+const RECORD_AGE_MAX_MS: i64 = 30_000;
 /// The value of the partition's clock until it is set.
 pub(super) const NO_TIME: u32 = u32::MAX;
 
@@ -30,13 +32,34 @@ pub struct EndingBytes {
 }
 
 impl Partition {
-    /// Sets the monotonic time, by which series are found to be silent. No result of a command depends on it.
-    pub fn set_clock(&self, now: Duration) {
+    /// Sets the monotonic and the wall-clock time, by which series are found to be silent. No result of a command
+    /// depends on them.
+    pub fn set_clock(&self, now: Duration, now_ms: TimestampMs) {
+        self.clock_ms.store(now_ms, Ordering::Relaxed);
         self.clock_s.store(u32::from(now.as_secs() as u16), Ordering::Relaxed);
     }
 
     pub(super) fn now_s(&self) -> Option<u16> {
         u16::try_from(self.clock_s.load(Ordering::Relaxed)).ok()
+    }
+
+    /// Returns the time at which the samples of a record arrive, or `None` if that was long ago.
+    pub(super) fn arrival_s(&self, time: RecordTime) -> Option<u16> {
+        let age_ms = self.clock_ms.load(Ordering::Relaxed).saturating_sub(time.future_from_ms);
+        self.now_s().filter(|_| age_ms <= RECORD_AGE_MAX_MS)
+    }
+
+    /// Looks for silent series at once if a head of the tenant has just been restored or replayed.
+    pub(super) fn sweep_if_restored(&self, tenant: &TenantId) {
+        let Some(now_s) = self.now_s() else { return };
+        if !self.state.read().heads_of(tenant).any(|head| head.lacks_sweep(now_s)) {
+            return;
+        }
+
+        let mut state = self.state.write();
+        for number in state.head_numbers(tenant) {
+            state.head_at(number).0.sweep(now_s, self.clock_ms.load(Ordering::Relaxed), u16::MAX);
+        }
     }
 
     /// Looks for silent series, unless the partition is busy. It visits every series. Regular series that have had no
@@ -45,9 +68,14 @@ impl Partition {
         let awaited_s = awaited_for.and_then(|time| u16::try_from(time.as_secs()).ok()).unwrap_or(u16::MAX);
         let Some(mut state) = self.state.try_write_for(LOCK_WAIT_MAX) else { return };
         let Some(now_s) = self.now_s() else { return };
+        let now_ms = self.clock_ms.load(Ordering::Relaxed);
         let State { heads, by_tenant, late, .. } = &mut *state;
         let of_late = late.values().flat_map(LateHeads::in_use).map(|late| late.number);
-        by_tenant.values().copied().chain(of_late).for_each(|number| heads[number as usize].sweep(now_s, awaited_s));
+        by_tenant
+            .values()
+            .copied()
+            .chain(of_late)
+            .for_each(|number| heads[number as usize].sweep(now_s, now_ms, awaited_s));
     }
 
     /// Estimates the charge for the ended, the overdue and the awaited series. Returns `None` if the partition is busy.

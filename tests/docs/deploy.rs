@@ -46,6 +46,7 @@ fn every_alert_has_a_test_and_something_to_do() {
         "PharosRetentionWillDeleteData",
         "PharosSourceLate",
         "PharosUnhealthy",
+        "PharosTenantSeriesRefused",
         "PharosViewSourceDown",
         "PharosWorkNotDone",
         "RuleGroupNotEvaluated",

@@ -31,6 +31,7 @@ use tracing::{info, warn};
 
 use crate::Node;
 use crate::alerting::alertmanager::OwnAlertmanager;
+use crate::alerting::host::url_of_tenant;
 use crate::alerting::late_sources;
 use crate::alerting::peer_handlers::serve_alerting;
 use crate::alerting::tenants::Tenants;
@@ -174,7 +175,7 @@ impl HealthMonitor {
         {
             alerts = built_in::ingestion_stalled(&own.spec, &failure.error);
         }
-        alerts.extend(built_in::memory_short(node.guard.plan().suspects()));
+        alerts.extend(built_in::refused_series(&node.guard.plan()));
         alerts.extend(built_in::deletion_announced(node.admin().retention_coordinator.report().change));
         alerts.extend(built_in::sources_failing(self.views.failing_sources()));
         alerts.extend(built_in::store_mismatch(node.store_monitor.mismatch()));
@@ -278,10 +279,26 @@ impl HealthMonitor {
             alerts,
         });
 
-        late_sources::alert::tell_tenants(&self.tenants, &batch);
+        self.tell_tenants(&batch);
         self.external_alertmanagers.notify(batch.clone());
         if let Some(alertmanager) = self.alertmanager.get() {
             alertmanager.raise(&batch);
+        }
+    }
+
+    /// Passes on the built-in alerts that concern tenants.
+    fn tell_tenants(&self, batch: &AlertBatch) {
+        let mut by_tenant = BTreeMap::<&str, Vec<Alert>>::new();
+        for alert in &batch.alerts {
+            if built_in::OF_TENANTS.contains(&alert.labels.get_or_empty("alertname")) {
+                let tenant = alert.labels.get_or_empty("tenant");
+                let generator_url = format!("{}/tenants", url_of_tenant(&self.external_url, tenant)).into();
+                by_tenant.entry(tenant).or_default().push(Alert { generator_url, ..alert.clone() });
+            }
+        }
+
+        for (tenant, alerts) in by_tenant {
+            self.tenants.raise(tenant, AlertBatch { group: Arc::clone(&batch.group), alerts, ..*batch });
         }
     }
 }

@@ -36,11 +36,12 @@ use prometheus::Registry;
 use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
+pub use crate::offender::Offender;
+use crate::series_limit::GrowthWatch;
 use hold::Hold;
 use metrics::GuardMetrics;
 use offenders::OffenderTracker;
 pub use plan::{Plan, Scope};
-pub use report::Offender;
 use report::{Ending, Load, METRICS_FROM, METRICS_UNTIL, Report};
 
 /// Minimum time between two estimates of the allocated memory, which visit every head.
@@ -62,6 +63,8 @@ pub struct MemoryGuard {
     limit_bytes: AtomicU64,
     holds_live_series: AtomicBool,
     state: Mutex<State>,
+    /// Finds the offenders of tenants' limits, which the reports carry too.
+    pub(crate) growth: Mutex<GrowthWatch>,
     plan: watch::Sender<Arc<Plan>>,
     /// Notified when a write waits for the next plan.
     wanted: Notify,
@@ -108,6 +111,7 @@ impl MemoryGuard {
             limit_bytes: limit_bytes.into(),
             holds_live_series: AtomicBool::new(false),
             state,
+            growth: Mutex::default(),
             plan,
             wanted,
             rounds: watch::Sender::default(),
@@ -196,6 +200,7 @@ impl MemoryGuard {
         state.hold.decide(fullest, ending, now);
         state.track_offenders(&stores, load, now);
         own.offenders = state.offenders.current();
+        own.offenders.of_limits = self.growth.lock().recent_refusals(now_ms);
         if plan.ratio() >= METRICS_UNTIL {
             own.growing = state.offenders.growing_tenants(load);
         }
@@ -220,7 +225,7 @@ impl MemoryGuard {
 
         if scope != previous.widest_scope() || !plan.suspects().eq(previous.suspects()) {
             self.metrics.offenders.reset();
-            for Offender { tenant, metric, label } in plan.suspects() {
+            for Offender { tenant, metric, label, .. } in plan.suspects() {
                 self.metrics.offenders.with_label_values(&[tenant, metric, label]).set(1);
             }
 
@@ -305,7 +310,7 @@ impl State {
 
         self.offenders.find_largest(load, || {
             let LargestMetric { tenant, metric, label } = by_size.first()?.largest_metric()?;
-            Some(Offender { tenant: tenant.as_str().to_owned(), metric, label })
+            Some(Offender { tenant: tenant.as_str().to_owned(), metric, label, ..Offender::default() })
         });
     }
 }

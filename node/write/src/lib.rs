@@ -5,6 +5,7 @@
 pub mod append_health;
 pub mod guard;
 pub mod ha_log;
+mod offender;
 pub mod pushgateway;
 pub mod refusals;
 pub mod remote_write;

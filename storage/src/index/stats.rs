@@ -43,6 +43,12 @@ impl Index {
         self.pairs.find(METRIC_NAME, metric).map_or(0, |pair| self.postings[pair.0 as usize].intersection_len(slots))
     }
 
+    /// Returns whether a series of the metric has this label.
+    pub(crate) fn metric_has(&self, metric: &str, name: &str, value: &str) -> bool {
+        let postings = |name: &str, value: &str| Some(&self.postings[self.pairs.find(name, value)?.0 as usize]);
+        postings(METRIC_NAME, metric).zip(postings(name, value)).is_some_and(|(a, b)| a.common_len(b) > 0)
+    }
+
     /// Returns the `limit` metrics with the most series, largest first.
     pub(crate) fn largest_metrics(&self, limit: usize) -> Vec<NamedCount> {
         let mut largest = Vec::new();

@@ -23,6 +23,14 @@ impl Partition {
         counts.series - counts.ended() + late.values().sum::<u64>()
     }
 
+    /// Returns whether the tenant's head has a series, ended or not, with each metric name, label name and value.
+    pub fn has_label_values(&self, tenant: &TenantId, values: &[[String; 3]]) -> Vec<bool> {
+        let state = self.state.read();
+        let index = state.head(tenant).map(|head| head.index());
+        let has = |[metric, name, value]: &[String; 3]| index.is_some_and(|it| it.metric_has(metric, name, value));
+        values.iter().map(has).collect()
+    }
+
     /// Returns up to `max` of the largest metrics of the tenant's head with their numbers of series.
     pub fn largest_metrics(&self, tenant: &TenantId, max: usize) -> Vec<(String, u64)> {
         let state = self.state.read();

@@ -56,11 +56,13 @@ fn series_limits_hold_across_nodes_and_partitions_and_spare_existing_series() {
     let stored = (204, String::new());
 
     // All series of one target are in one partition.
-    assert_eq!(write(&nodes[0], "skewed", "m", 0..190, 1, ts), stored);
-    let expected = "max_global_series_per_user of limits.yml: it allows 200 series, and the tenant has 200 (50 of 250";
+    assert_eq!(write(&nodes[0], "skewed", "m", 0..150, 1, ts), stored);
+    let expected = "max_global_series_per_user of limits.yml: it allows 200 series, and the tenant has 180 (70 of 250";
     assert_refused(write(&nodes[1], "skewed", "m", 0..250, 1, ts + 1), expected);
-    assert_eq!(write(&nodes[2], "skewed", "m", 0..200, 1, ts + 2), stored);
-    assert!(nodes[1].get("/metrics").1.contains("\npharos_storage_series_limit_refusals_total 50\n"));
+    assert_eq!(write(&nodes[2], "skewed", "m", 0..180, 1, ts + 2), stored);
+    // The metric that grows has left a tenth of the limit to the others.
+    assert_refused(write(&nodes[1], "skewed", "rest", 0..25, 25, ts), "and the tenant has 200 (5 of 25");
+    assert!(nodes[1].get("/metrics").1.contains("\npharos_storage_series_limit_refusals_total 75\n"));
     let usage = stats(&nodes[2], "skewed");
     assert!(usage["numSeries"] == 200 && usage["APIIngestionRate"].as_f64() > Some(0.0), "{usage}");
 
@@ -78,7 +80,7 @@ fn series_limits_hold_across_nodes_and_partitions_and_spare_existing_series() {
         }
     });
     let series = stats(&nodes[0], "burst")["numSeries"].as_u64().unwrap();
-    assert!((300..=500).contains(&series), "each other node adds at most its share: {series}");
+    assert!((270..=500).contains(&series), "each other node adds at most its share: {series}");
 
     for (tenant, minutes, status) in [("late", 1500, 204), ("usual", 1500, 400), ("usual", 1, 204), ("strict", 1, 400)]
     {
@@ -87,7 +89,7 @@ fn series_limits_hold_across_nodes_and_partitions_and_spare_existing_series() {
 
     cluster.nodes[0].kill();
     let survivor = &cluster.nodes[1];
-    eventually("existing series take samples", || write(survivor, "skewed", "m", 0..200, 1, ts + 3) == stored);
+    eventually("existing series take samples", || write(survivor, "skewed", "m", 0..180, 1, ts + 3) == stored);
     assert_refused(write(survivor, "skewed", "other", 0..1, 1, ts), "the tenant has 200");
     let deletion = "/api/v1/admin/tsdb/delete_series?match%5B%5D=m";
     eventually("the series are deleted", || survivor.post(deletion, &[("x-scope-orgid", "skewed")], b"").0 == 204);

@@ -5,10 +5,17 @@ use std::collections::BTreeMap;
 use pharos_cluster::meta::NodeSpec;
 use pharos_maintenance::retention::AnnouncedChange;
 use pharos_model::LabelSet;
+use pharos_model::time::rfc3339;
 use pharos_replica::peers::reachability::Reachability;
-use pharos_write::guard::Offender;
+use pharos_write::guard::{Offender, Plan};
 
+use crate::alerting::late_sources;
 use crate::views::FailingSource;
+
+const MEMORY_SHORT: &str = "PharosMemoryShort";
+const SERIES_LIMIT: &str = "PharosTenantSeriesRefused";
+/// The alerts that also go to the Alertmanager of the tenant that their label `tenant` names.
+pub(super) const OF_TENANTS: [&str; 3] = [MEMORY_SHORT, SERIES_LIMIT, late_sources::alert::NAME];
 
 /// The labels of alerts, each with its summary.
 pub(super) type BuiltInAlerts = BTreeMap<LabelSet, String>;
@@ -47,18 +54,37 @@ pub(super) fn ingestion_stalled(own: &NodeSpec, error: &str) -> BuiltInAlerts {
 }
 
 /// Returns an alert for each likely cause of refused series. It names no node, so all nodes raise the same alert.
-pub(super) fn memory_short<'a>(causes: impl Iterator<Item = &'a Offender>) -> BuiltInAlerts {
-    let alert = |cause: &Offender| {
-        let labels = LabelSet::from_pairs([
-            ("alertname", "PharosMemoryShort"),
-            ("label", &*cause.label),
-            ("metric", &*cause.metric),
-            ("severity", "critical"),
-            ("tenant", &*cause.tenant),
-        ]);
-        (labels, format!("New series are refused. The likely cause is the {cause} of tenant {}.", cause.tenant))
-    };
-    causes.map(alert).collect()
+pub(super) fn refused_series(plan: &Plan) -> BuiltInAlerts {
+    let of_memory = plan.suspects().map(|cause| {
+        let summary = format!("New series are refused. The likely cause is the {cause} of tenant {}.", cause.tenant);
+        (offender_labels(MEMORY_SHORT, "critical", cause), summary)
+    });
+    let of_limits = plan
+        .offenders_of_limits()
+        .iter()
+        .map(|cause| (offender_labels(SERIES_LIMIT, "warning", cause), at_limit(cause)));
+    of_memory.chain(of_limits).collect()
+}
+
+fn at_limit(cause: &Offender) -> String {
+    let tenant = &cause.tenant;
+    if cause.metric.is_empty() {
+        return format!("Tenant {tenant} has reached a series limit, so its new series are refused.");
+    }
+    let since = cause.since_ms.map(|ms| format!(" It has been growing since {}.", rfc3339(ms))).unwrap_or_default();
+    format!("A series limit of tenant {tenant} refuses new series because of the {cause}.{since}")
+}
+
+fn offender_labels(name: &str, severity: &str, cause: &Offender) -> LabelSet {
+    let pairs = [
+        ("alertname", name),
+        ("job", &*cause.job),
+        ("label", &*cause.label),
+        ("metric", &*cause.metric),
+        ("severity", severity),
+        ("tenant", &*cause.tenant),
+    ];
+    LabelSet::from_pairs(pairs.into_iter().filter(|(_, value)| !value.is_empty()))
 }
 
 /// Returns an alert unless the change was cancelled. It names no node, so all nodes raise the same alert.

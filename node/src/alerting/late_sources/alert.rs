@@ -1,17 +1,12 @@
 //! The built-in alert about a late source. It goes to the cluster's Alertmanager, and to that of the source's tenant.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use pharos_alerting::notifier::{Alert, AlertBatch};
 use pharos_ingest::ha::{SourceState, Sources};
 use pharos_model::time::rfc3339;
 use pharos_model::{LabelSet, TenantId};
 
 use crate::Node;
-use crate::alerting::tenants::Tenants;
 
-const NAME: &str = "PharosSourceLate";
+pub(in crate::alerting) const NAME: &str = "PharosSourceLate";
 
 /// Returns the labels and the summary of each alert. They name no node, so a failover continues the alerts.
 pub(in crate::alerting) fn of_node(node: &Node) -> Vec<(LabelSet, String)> {
@@ -37,16 +32,4 @@ fn of_tenant(tenant: &TenantId, sources: &Sources) -> Vec<(LabelSet, String)> {
         alerts.push((labels.build(), summary));
     }
     alerts
-}
-
-/// Passes the alerts about sources among the built-in ones on to their tenants.
-pub(in crate::alerting) fn tell_tenants(tenants: &Tenants, batch: &AlertBatch) {
-    let mut by_tenant = BTreeMap::<&str, Vec<Alert>>::new();
-    for alert in batch.alerts.iter().filter(|alert| alert.labels.get("alertname") == Some(NAME)) {
-        by_tenant.entry(alert.labels.get_or_empty("tenant")).or_default().push(alert.clone());
-    }
-
-    for (tenant, alerts) in by_tenant {
-        tenants.raise(tenant, AlertBatch { group: Arc::clone(&batch.group), alerts, ..*batch });
-    }
 }

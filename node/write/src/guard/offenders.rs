@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
 use std::time::Duration;
 
-use super::report::{ALL_FROM, Load, METRICS_FROM, METRICS_UNTIL, Offender, Offenders, TENANTS_FROM, TENANTS_UNTIL};
+use super::report::{ALL_FROM, Load, METRICS_FROM, METRICS_UNTIL, Offenders, TENANTS_FROM, TENANTS_UNTIL};
+use crate::offender::Offender;
 use crate::reserve::is_essential;
 
 /// Recorded growth is halved at this interval, so that it reflects about the last hour.
@@ -104,12 +105,14 @@ impl OffenderTracker {
             tenant: key.0.clone(),
             metric: key.1.clone(),
             label: self.labels.get(key).cloned().unwrap_or_default(),
+            ..Offender::default()
         };
         Offenders {
             metrics: self.metrics.refused.keys().map(offender).collect(),
             tenants: self.tenants.refused.keys().cloned().collect(),
             largest: self.largest.clone(),
             is_reserve_spent: self.is_reserve_spent,
+            of_limits: Vec::new(),
         }
     }
 }

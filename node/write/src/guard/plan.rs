@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 use pharos_model::{NodeId, TenantId, TimestampMs};
 
-use super::report::{ALL_FROM, Ending, Load, METRICS_FROM, METRICS_UNTIL, Offender, Offenders, Report, TENANTS_UNTIL};
+use super::report::{ALL_FROM, Ending, Load, METRICS_FROM, METRICS_UNTIL, Offenders, Report, TENANTS_UNTIL};
+use crate::offender::Offender;
 use crate::reserve::is_essential;
 
 /// The ceilings of a node's partitions together let it reach this part of its budget, just past the first refusals.
@@ -130,10 +131,13 @@ impl Plan {
             all.tenants.extend(offenders.tenants.iter().cloned());
             all.largest = all.largest.take().or_else(|| offenders.largest.clone());
             all.is_reserve_spent |= offenders.is_reserve_spent;
+            all.of_limits.extend(offenders.of_limits.iter().cloned());
         }
         // Of the entries for one metric, one that has a label comes first and is kept.
         all.metrics.sort_by(|a, b| (&a.tenant, &a.metric, &b.label).cmp(&(&b.tenant, &b.metric, &a.label)));
         all.metrics.dedup_by(|a, b| a.tenant == b.tenant && a.metric == b.metric);
+        all.of_limits.sort_by(|a, b| (a.key(), a.since_ms).cmp(&(b.key(), b.since_ms)));
+        all.of_limits.dedup_by(|a, b| a.key() == b.key());
     }
 
     fn allowance(&self, partition: usize) -> Option<Allowance> {
@@ -206,6 +210,11 @@ impl Plan {
         let Offenders { metrics, largest, .. } = &self.offenders;
         let is_refusing = self.widest_scope().is_some() && !self.is_stalled;
         metrics.iter().chain(largest.as_ref().filter(|_| metrics.is_empty())).filter(move |_| is_refusing)
+    }
+
+    /// Returns the causes of the series that the limits of tenants have refused lately, on any node.
+    pub fn offenders_of_limits(&self) -> &[Offender] {
+        &self.offenders.of_limits
     }
 
     /// Explains a refusal to a tenant. The metrics of other tenants are never named.

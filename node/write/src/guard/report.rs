@@ -2,9 +2,10 @@
 //! message is described in `docs/format/wire.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+use crate::offender::Offender;
 
 /// The parts of the budget from which new series of the fastest-growing metrics, of the fastest-growing tenants and of
 /// everyone are refused.
@@ -61,23 +62,9 @@ pub(super) struct Offenders {
     pub largest: Option<Offender>,
     /// Whether essential metrics have used up the memory that is reserved for them.
     pub is_reserve_spent: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Offender {
-    pub tenant: String,
-    pub metric: String,
-    /// The metric's label with the most values. It is empty until it has been determined.
-    pub label: String,
-}
-
-impl fmt::Display for Offender {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.label.is_empty() {
-            write!(f, "label {:?} of ", self.label)?;
-        }
-        write!(f, "metric {:?}", self.metric)
-    }
+    /// The causes of the series that the limits of tenants have refused lately.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub of_limits: Vec<Offender>,
 }
 
 /// How much of its budget for heads a node uses.

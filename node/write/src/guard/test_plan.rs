@@ -11,7 +11,7 @@ impl MemoryGuard {
         let partitions = (0..count).map(|partition| (partition, (81 << 30) / u64::from(count))).collect();
         let report = Report { limit_bytes: 100 << 30, partitions, ..Report::default() };
         let mut plan = Plan::of(&vec![std::slice::from_ref(&node); usize::from(count)], &[(node, &report)]);
-        let offender = Offender { tenant: "anonymous".to_owned(), metric: metric.to_owned(), label: String::new() };
+        let offender = Offender { tenant: "anonymous".to_owned(), metric: metric.to_owned(), ..Offender::default() };
         plan.set_offenders([Offenders { metrics: vec![offender], ..Offenders::default() }].iter());
         self.publish(plan);
     }

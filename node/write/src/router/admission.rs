@@ -7,10 +7,12 @@
 //! are proposed again under the next plan. So are the series that the plan holds until ended series are released, and
 //! those of a large batch that are not expected to fit under the ceiling.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition};
+use pharos_model::labels::USAGE_METRIC;
 use pharos_model::sample::is_stale;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -84,9 +86,15 @@ impl WriteRouter {
                 self.admit(guard, batch, &route.routing, &mut pending, round, outcome).await?;
             let postponed = pacer.postpone(&plan, &mut pending);
             let proposed = pending.iter().filter(|is_pending| **is_pending).count();
-            let ceilings = (0..usize::from(self.cluster.partitions())).map(|at| plan.ceiling(at)).collect();
-            let selection = Selection { fresh: Some(pending), is_repeat, ceilings, ..Selection::default() };
-            let mut delayed = self.propose_with_reserve(batch, route, selection, outcome).await?;
+            let select = |fresh: Vec<bool>, is_repeat: bool, uses_reserve: bool| {
+                let ceilings = (0..usize::from(self.cluster.partitions())).map(|at| plan.ceiling(at)).collect();
+                Selection { fresh: Some(fresh), is_repeat, ceilings, uses_reserve, ..Selection::default() }
+            };
+            let from = outcome.rejected.len();
+            let mut delayed = self.propose(batch, route, select(pending, is_repeat, false), outcome).await?;
+            if let Some(of_alerting) = self.handle_partition_limit(guard, batch, outcome, from) {
+                delayed.extend(Box::pin(self.propose(batch, route, select(of_alerting, true, true), outcome)).await?);
+            }
             drop(grant);
             if !batch.is_retried && delayed.len() < proposed {
                 deadline = Instant::now() + DELAY_MAX;
@@ -128,25 +136,33 @@ impl WriteRouter {
         }
     }
 
-    /// Proposes the selected samples as [`Self::propose`] does. The limit of a partition is applied with the Raft log
-    /// and knows no metrics, so the series of alerting that it refuses are proposed again with a higher one.
-    async fn propose_with_reserve(
+    /// Handles the rejections, from index `from` on, by the limit of a partition. That limit is applied with the Raft log
+    /// and knows no metrics, so the rejections of the series of alerting are withdrawn. Returns whether each fresh sample
+    /// is among those, which are to be proposed again with the reserve, or `None` if none is.
+    fn handle_partition_limit(
         &self,
-        batch: &Arc<SampleBatch>,
-        route: &Route,
-        selection: Selection,
+        guard: &MemoryGuard,
+        batch: &SampleBatch,
         outcome: &mut AppendOutcome,
-    ) -> Result<Vec<usize>, AppendError> {
-        let from = outcome.rejected.len();
-        let ceilings = selection.ceilings.clone();
-        let mut delayed = self.propose(batch, route, selection, outcome).await?;
-
-        if let Some(fresh) = take_refused_of_alerting(batch, outcome, from) {
-            let again =
-                Selection { fresh: Some(fresh), is_repeat: true, ceilings, uses_reserve: true, ..Selection::default() };
-            delayed.extend(Box::pin(self.propose(batch, route, again, outcome)).await?);
+        from: usize,
+    ) -> Option<Vec<bool>> {
+        let limited = |rejection: &(SamplePosition, RejectReason)| match *rejection {
+            (SamplePosition::Fresh(at), RejectReason::SeriesLimit) => Some((at, batch.fresh[at].labels.metric_name()?)),
+            _ => None,
+        };
+        if outcome.rejected[from..].iter().filter_map(limited).all(|(_, metric)| metric == USAGE_METRIC) {
+            return None;
         }
-        Ok(delayed)
+        guard.growth.lock().note_refused_by_partition(&batch.tenant, self.clock.now_ms());
+
+        let mut taken: Option<Vec<bool>> = None;
+        for rejection in outcome.rejected.split_off(from) {
+            match limited(&rejection).filter(|(_, metric)| is_of_alerting(metric)) {
+                Some((at, _)) => taken.get_or_insert_with(|| vec![false; batch.fresh.len()])[at] = true,
+                None => outcome.rejected.push(rejection),
+            }
+        }
+        taken
     }
 
     /// Refuses the samples that have waited too long for memory, and those that have waited for a series limit.
@@ -183,8 +199,10 @@ impl WriteRouter {
             Some(limits) => Some(self.usage(guard, batch, routing, &series, limits).await),
             None => None,
         };
-        // If all series fit, this count cannot refuse any of them, so the limits need not know which are new.
-        let is_near_limit = usage.as_ref().is_some_and(|usage| !self.all_fit(batch, &series, usage));
+        // If all series fit with room to spare, the limits need not know which are new.
+        let is_near_limit = usage
+            .as_ref()
+            .is_some_and(|usage| usage.is_near_limit(series.len()) || !self.all_fit(batch, &series, usage));
         if is_restricted || is_near_limit {
             let lookups = scan_batch(batch, routing, move |batch, routing| {
                 group_lookups(batch, routing, &plan, series, is_near_limit)
@@ -205,40 +223,29 @@ impl WriteRouter {
         refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));
         let held: Vec<_> = series.extract_if(.., |series| series.is_held).flat_map(|series| series.samples).collect();
         held.iter().for_each(|at| pending[*at] = false);
-        let Some(usage) = usage else { return Ok(Admission { refused, held, ..Admission::default() }) };
+        let Some(mut usage) = usage else { return Ok(Admission { refused, held, ..Admission::default() }) };
+        usage.offenders = Box::pin(self.find_offenders(guard, batch, routing, &series, &usage, is_repeat)).await;
+
         // The count does not show the series that this batch ends.
         let may_make_room = is_near_limit && !is_repeat && has_markers(batch);
         let (verdicts, grant) = self.grant(batch, &series, &usage);
         let mut waiting = Vec::new();
+        let mut noted = BTreeSet::new();
         for (series, verdict) in series.into_iter().zip(verdicts).filter(|(_, verdict)| *verdict != Verdict::Admit) {
             pending[series.samples.clone()].fill(false);
             if verdict == Verdict::Wait || may_make_room {
                 waiting.extend(series.samples);
             } else {
                 self.stores.metrics().count_over_series_limit(series.samples.len());
-                outcome.limit_refusal.get_or_insert_with(|| usage.explain(&batch.tenant, series.metric(batch)));
+                outcome.limit_refusal.get_or_insert_with(|| usage.explain(&batch.tenant, series.labels(batch)));
                 reject(outcome, &series, RejectReason::SeriesLimit);
+                if noted.insert(series.metric(batch)) {
+                    guard.growth.lock().note_refused(&batch.tenant, &usage, series.labels(batch), self.clock.now_ms());
+                }
             }
         }
         Ok(Admission { refused, held, waiting, grant })
     }
-}
-
-/// Withdraws the rejections, from index `from` on, of the series of alerting that have met a series limit. Returns
-/// whether each fresh sample is among them, or `None` if none is.
-fn take_refused_of_alerting(batch: &SampleBatch, outcome: &mut AppendOutcome, from: usize) -> Option<Vec<bool>> {
-    let mut taken: Option<Vec<bool>> = None;
-    for (position, reason) in outcome.rejected.split_off(from) {
-        if reason == RejectReason::SeriesLimit
-            && let SamplePosition::Fresh(at) = position
-            && batch.fresh[at].labels.metric_name().is_some_and(is_of_alerting)
-        {
-            taken.get_or_insert_with(|| vec![false; batch.fresh.len()])[at] = true;
-        } else {
-            outcome.rejected.push((position, reason));
-        }
-    }
-    taken
 }
 
 fn has_markers(batch: &SampleBatch) -> bool {

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use futures::future::try_join_all;
 use pharos_append::{AppendError, SampleBatch};
-use pharos_model::PartitionId;
+use pharos_model::{LabelSet, PartitionId};
 
 use super::routing::TenantRouting;
 use super::unavailable;
@@ -23,8 +23,12 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
+    pub(super) fn labels<'a>(&self, batch: &'a SampleBatch) -> &'a LabelSet {
+        &batch.fresh[self.samples.start].labels
+    }
+
     pub(super) fn metric<'a>(&self, batch: &'a SampleBatch) -> &'a str {
-        batch.fresh[self.samples.start].labels.metric_name().unwrap_or_default()
+        self.labels(batch).metric_name().unwrap_or_default()
     }
 }
 
@@ -75,7 +79,7 @@ pub(super) async fn without_existing(
 ) -> Result<Vec<Candidate>, AppendError> {
     let look_up = |(partition, series): (Option<PartitionId>, Vec<Candidate>)| async move {
         let Some(partition) = partition else { return Ok::<_, AppendError>(series) };
-        let labels: Vec<_> = series.iter().map(|series| &batch.fresh[series.samples.start].labels).collect();
+        let labels: Vec<_> = series.iter().map(|series| series.labels(batch)).collect();
         let exist = guard.exist(partition, &batch.tenant, &labels).await;
         let exist = exist.ok_or_else(|| unavailable(format!("partition {partition}: no leader can look up series")))?;
         Ok(series.into_iter().zip(exist).filter(|(_, exists)| !exists).map(|(series, _)| series).collect())

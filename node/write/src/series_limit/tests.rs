@@ -1,5 +1,3 @@
-use std::iter::repeat_n;
-
 use super::Verdict::{Admit, Refuse, Wait};
 use super::*;
 
@@ -7,12 +5,18 @@ const SECOND: Duration = Duration::from_secs(1);
 
 fn usage(series: u64, nodes: u64, counted_at: Duration) -> Usage {
     let limits = GlobalLimits { series: Some(1000), series_per_metric: None };
-    Usage { limits, counts: Counts { series, ..Counts::default() }, counted_at, nodes }
+    Usage { limits, counts: Counts { series, ..Counts::default() }, counted_at, nodes, offenders: Vec::new() }
+}
+
+/// Decides on one new series of each metric.
+fn verdicts(ledger: &Ledger, usage: &Usage, metrics: &[&str], now: Duration) -> Vec<Verdict> {
+    let series: Vec<_> = metrics.iter().map(|metric| LabelSet::from_pairs([("__name__", *metric)])).collect();
+    ledger.decide(&TenantId::anonymous(), usage, series.iter(), now).0
 }
 
 /// Offers 2,000 new series, and returns how many are admitted and how many are refused.
 fn offer(ledger: &Ledger, usage: &Usage, now: Duration) -> [usize; 2] {
-    let (verdicts, _) = ledger.decide(&TenantId::anonymous(), usage, repeat_n("m", 2000), now);
+    let verdicts = verdicts(ledger, usage, &["m"; 2000], now);
     [Admit, Refuse].map(|kind| verdicts.iter().filter(|verdict| **verdict == kind).count())
 }
 
@@ -42,14 +46,14 @@ fn each_metric_is_judged_by_its_own_count() {
     let mut usage = usage(9, 1, SECOND);
     usage.limits.series_per_metric = Some(5);
     usage.counts.metrics = [("full".to_owned(), 5), ("nearly".to_owned(), 4)].into();
-    let series = ["full", "nearly", "nearly", "uncounted"].into_iter();
-    let (verdicts, _) = Ledger::default().decide(&TenantId::anonymous(), &usage, series, SECOND);
+    let series = ["full", "nearly", "nearly", "uncounted"];
+    let verdicts = verdicts(&Ledger::default(), &usage, &series, SECOND);
     assert_eq!(verdicts, [Refuse, Admit, Wait, Wait]);
 }
 
 #[test]
 fn usage_series_and_the_others_take_no_room_from_each_other() {
-    let counts = Counts { series: 100, metrics: BTreeMap::from([(USAGE_METRIC.to_owned(), 70)]) };
+    let counts = Counts { series: 100, metrics: BTreeMap::from([(USAGE_METRIC.to_owned(), 70)]), ..Counts::default() };
     assert_eq!(counts.competing_with(["a", "b"].into_iter()), 30);
     assert_eq!(counts.competing_with([USAGE_METRIC].into_iter()), 70);
     assert_eq!(counts.competing_with(["a", USAGE_METRIC].into_iter()), 70);
@@ -65,8 +69,8 @@ fn each_metric_of_alerting_has_a_bounded_reserve_that_others_cannot_use_up() {
     ] {
         let mut usage = usage(series, 1, SECOND);
         usage.counts.metrics = [("up".to_owned(), up), ("ALERTS".to_owned(), alerts)].into();
-        let metrics = ["pharos_memory_any", "up", "ALERTS"].into_iter();
-        let (verdicts, _) = Ledger::default().decide(&TenantId::anonymous(), &usage, metrics, SECOND);
+        let metrics = ["pharos_memory_any", "up", "ALERTS"];
+        let verdicts = verdicts(&Ledger::default(), &usage, &metrics, SECOND);
         assert_eq!(verdicts, expected, "{usage:?}");
     }
 }
@@ -76,7 +80,6 @@ fn the_limit_per_metric_has_a_reserve_too() {
     let mut usage = usage(0, 1, SECOND);
     usage.limits = GlobalLimits { series: None, series_per_metric: Some(2000) };
     usage.counts.metrics = [("m".to_owned(), 2000), ("up".to_owned(), 2199), ("ALERTS".to_owned(), 2200)].into();
-    let (verdicts, _) =
-        Ledger::default().decide(&TenantId::anonymous(), &usage, ["m", "up", "ALERTS"].into_iter(), SECOND);
+    let verdicts = verdicts(&Ledger::default(), &usage, &["m", "up", "ALERTS"], SECOND);
     assert_eq!(verdicts, [Refuse, Admit, Refuse]);
 }

@@ -19,12 +19,13 @@ fn ceilings(plan: &Plan) -> Vec<Option<u64>> {
 /// tenant `u` are offenders.
 fn plan_at(percent: u64, is_reserve_spent: bool) -> Plan {
     let mut plan = Plan::of(&[&[A]], &[(A, &report(100, &[(0, percent)]))]);
-    let offender = |label: &str| Offender { tenant: "t".into(), metric: "m".into(), label: label.into() };
+    let offender =
+        |label: &str| Offender { tenant: "t".into(), metric: "m".into(), label: label.into(), ..Offender::default() };
     let found = |label| Offenders {
         metrics: vec![offender(label)],
         tenants: ["u".to_owned()].into(),
-        largest: None,
         is_reserve_spent,
+        ..Offenders::default()
     };
     plan.set_offenders([found(""), found("id"), found("")].iter());
     plan

@@ -204,6 +204,7 @@ async fn start_app(
         MemoryWatch::start(&app, process.return_freed_memory_at_once)?;
     }
     app.reads.start_recording(&app.tasks);
+    app.reads.start_storing_usage(&app.tasks);
     Box::pin(readiness::start(&app)).await;
     Ok(app)
 }

@@ -12,6 +12,7 @@ mod series_bound;
 mod standing_readers;
 mod stored;
 mod stored_drops;
+mod tenant_series;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +35,8 @@ pub use stored::Stored;
 
 /// Grafana adds a matcher on this label to the previews that it draws of all metrics.
 const IGNORE_USAGE_LABEL: &str = "__ignore_usage__";
+/// The label of the usage series that describe a tenant's size instead of its reads.
+const QUANTITY_LABEL: &str = "quantity";
 
 /// Sees every read of this node.
 #[derive(Debug)]
@@ -95,7 +98,7 @@ impl App {
 pub fn without_usage_series(scope: ReadScope, view_label: Option<&str>) -> ReadScope {
     let lets_through = |it: &Matcher| match it.name.as_str() {
         METRIC_NAME => it.matches(USAGE_METRIC),
-        "reader" | "metric" | "selector" => true,
+        "reader" | "metric" | "selector" | QUANTITY_LABEL => true,
         name => it.matches_empty() || view_label == Some(name),
     };
     let is_exposed = |part: &TenantScope| !part.matchers.is_empty() && part.matchers.iter().all(lets_through);

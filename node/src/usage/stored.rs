@@ -8,9 +8,9 @@ use pharos_query::{Engine, Point, QueryError, QueryOptions, Value};
 use pharos_watch::Latest;
 use serde::Serialize;
 
-use super::Reads;
 use super::heartbeats::{Heartbeats, Member, NODE_LABEL};
 use super::pending::Target;
+use super::{QUANTITY_LABEL, Reads};
 use crate::Node;
 
 /// A node has left a gap if it is silent for this many intervals, and for the time that a restart takes.
@@ -48,7 +48,11 @@ impl Stored {
         let options = QueryOptions { is_unobserved: true, ..QueryOptions::default() };
 
         // The heartbeats are read first, so that the reads cover at least their period.
-        let matchers = vec![Matcher::equal(METRIC_NAME, USAGE_METRIC), Matcher::equal("reader", "")];
+        let matchers = vec![
+            Matcher::equal(METRIC_NAME, USAGE_METRIC),
+            Matcher::equal("reader", ""),
+            Matcher::equal(QUANTITY_LABEL, ""),
+        ];
         let range = TimeRange::new(now_ms - since_ms + 1, now_ms);
         let of_nodes = engine.samples(tenant, matchers, range, options.clone()).await?;
         let text = format!("max_over_time({USAGE_METRIC}{{reader!=\"\"}}[{since_ms}ms])");

@@ -56,9 +56,15 @@ impl TenantUsage {
         self.counts.series
     }
 
-    /// Returns the largest metric of a tenant that has a per-metric limit, with a lower bound of its series.
+    /// Returns the largest metrics of a tenant that has a global limit, with lower bounds of their series, largest first.
+    pub fn largest_metrics(&self) -> Vec<(&str, u64)> {
+        let mut metrics: Vec<_> = self.counts.metrics.iter().map(|(name, series)| (name.as_str(), *series)).collect();
+        metrics.sort_by_key(|(_, series)| Reverse(*series));
+        metrics
+    }
+
     pub fn largest_metric(&self) -> Option<(&str, u64)> {
-        self.counts.metrics.iter().map(|(name, series)| (name.as_str(), *series)).max_by_key(|(_, series)| *series)
+        self.largest_metrics().first().copied()
     }
 }
 
@@ -212,8 +218,9 @@ impl UsageSource {
             let series = if has_limit { all.saturating_sub(of_usage) } else { all };
 
             let mut counts = Counts { series, ..Counts::default() };
-            if only.is_none() && self.limits.of(&tenant).max_global_series_per_metric > Some(0) {
+            if only.is_none() && (has_limit || self.limits.of(&tenant).max_global_series_per_metric > Some(0)) {
                 counts.metrics.extend(store.largest_metrics(&tenant, METRICS_PER_PARTITION));
+                counts.metrics.remove(USAGE_METRIC);
             }
             (counts.series > 0).then(|| (tenant.to_string(), counts))
         };

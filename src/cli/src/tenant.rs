@@ -15,6 +15,8 @@ use super::{confirm, eprint_line, table};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The trend of one day says nothing about a time further ahead.
+const FORECAST_DAYS_MAX: f64 = 365.0;
 
 pub(crate) fn command() -> Command {
     let list = Command::new("list")
@@ -43,14 +45,15 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 }
 
 async fn list(client: Client, output: Output) -> anyhow::Result<()> {
-    let response = client.get("status/tenants").await?;
-    let mut rows = table::plain(&["TENANT", "STATE", "SERIES", "SAMPLES/S", "RULE GROUPS"]);
+    let response = client.get("status/tenants?trend=true").await?;
+    let mut rows =
+        table::plain(&["TENANT", "STATE", "SERIES", "SAMPLES/S", "RULE GROUPS", "SERIES/DAY", "AT LIMIT IN"]);
     for row in response["data"].as_array().context("the response has no list of tenants")? {
         let texts = ["tenant", "state"].map(|field| row[field].as_str().unwrap_or_default().to_owned());
         let usage = ["series", "ingestionRate", "ruleGroups"].map(|field| against_limit(row, field));
-        rows.add_row([&texts[..], &usage[..]].concat());
+        rows.add_row([&texts[..], &usage[..], &forecast(row)[..]].concat());
     }
-    table::right(&mut rows, &[2, 3, 4]);
+    table::right(&mut rows, &[2, 3, 4, 5, 6]);
     for warning in response["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         eprint_line(format_args!("warning: {warning}"));
     }
@@ -63,6 +66,19 @@ fn against_limit(row: &Value, field: &str) -> String {
         Some(limit) => format!("{used:.0} of {limit}"),
         None => format!("{used:.0}"),
     }
+}
+
+/// Returns the growth of a tenant's series, and the time in which it leads to the limit.
+fn forecast(row: &Value) -> [String; 2] {
+    let Some(per_day) = row["seriesPerDay"].as_f64() else { return ["-".to_owned(), "-".to_owned()] };
+    let room = row["seriesLimit"].as_f64().unwrap_or_default() - row["series"].as_f64().unwrap_or_default();
+    let time = match room / per_day {
+        _ if room <= 0.0 => "now".to_owned(),
+        days if per_day <= 0.0 || days > FORECAST_DAYS_MAX => "-".to_owned(),
+        days if days < 2.0 => format!("{:.0}h", (days * 24.0).ceil()),
+        days => format!("{days:.0}d"),
+    };
+    [format!("{per_day:+.0}"), time]
 }
 
 /// Describes what a tenant has now. Only an operator may ask, so a failure does not stop the deletion.
@@ -110,4 +126,25 @@ async fn delete(client: Client, matches: &ArgMatches) -> anyhow::Result<()> {
     }
 
     Ok(output.success(format_args!("Tenant {tenant} is deleted, and its name can be used again."))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_growth_leads_to_a_limit() {
+        for (series, per_day, expected) in [
+            (400, None, ["-", "-"]),
+            (400, Some(20.0), ["+20", "30d"]),
+            (400, Some(1200.0), ["+1200", "12h"]),
+            (400, Some(-5.0), ["-5", "-"]),
+            (400, Some(1.0), ["+1", "-"]),
+            (1000, Some(0.0), ["+0", "now"]),
+        ] {
+            assert_eq!(forecast(&json!({"series": series, "seriesLimit": 1000, "seriesPerDay": per_day})), expected);
+        }
+    }
 }

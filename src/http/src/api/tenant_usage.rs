@@ -1,6 +1,6 @@
 //! `user_stats` and `status/tenants`: the usage of the request's tenant, and of all tenants against their limits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -13,6 +13,7 @@ use pharos_watch::Latest;
 use serde_json::json;
 
 use super::super::error::ApiError;
+use super::super::params::Params;
 use super::{json_response, warned};
 use crate::authorization::Authorized;
 
@@ -33,8 +34,21 @@ pub(super) async fn user_stats(State(app): State<Arc<App>>, authorized: Authoriz
     Ok(json_response(stats.to_string()))
 }
 
-pub(super) async fn list(State(app): State<Arc<App>>) -> Response {
+/// With `trend=true`, the growth of each tenant with a series limit is read from its usage series, by one query each.
+pub(super) async fn list(State(app): State<Arc<App>>, params: Params) -> Response {
     let mut all = app.node.usage().collect(None).await;
+    let mut trends = BTreeMap::new();
+    if params.get("trend") == Some("true") {
+        let tenants: Vec<TenantId> = all.tenants.keys().filter_map(|name| TenantId::new(name).ok()).collect();
+        for tenant in tenants {
+            let trend = Box::pin(app.series_trend(&tenant)).await;
+            match trend {
+                Ok(trend) => trends.extend(trend.map(|trend| (tenant, trend))),
+                Err(error) => all.warnings.push(format!("no trend for tenant {tenant}: {error}")),
+            }
+        }
+    }
+
     off_thread(move || {
         let configs = app.node.meta().tenant_configs().latest();
         let mut names: BTreeSet<String> = all.tenants.keys().chain(configs.tenants.keys()).cloned().collect();
@@ -62,6 +76,7 @@ pub(super) async fn list(State(app): State<Arc<App>>) -> Response {
                 "state": if deletions.is_deleting(tenant.as_str()) { "deleting" } else { "active" },
                 "series": usage.series(),
                 "seriesLimit": keys.max_global_series_per_user.unwrap_or(0),
+                "seriesPerDay": trends.get(&tenant),
                 "largestMetric": metric,
                 "largestMetricSeries": metric_series,
                 "seriesPerMetricLimit": keys.max_global_series_per_metric.unwrap_or(0),

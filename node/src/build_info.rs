@@ -61,7 +61,11 @@ mod tests {
     fn the_documents_and_the_test_data_name_the_upstream_versions_that_are_reported() {
         let (prometheus, _) = PROMETHEUS_VERSION.rsplit_once('.').unwrap();
         let (alertmanager, _) = ALERTMANAGER_VERSION.rsplit_once('.').unwrap();
+        // The packages of the editor have the version 0.317 for Prometheus 3.17.
+        let editor = prometheus.replace('.', "");
         for (path, expected) in [
+            ("ui/package.json", format!("codemirror-promql\": \"^0.{editor}.")),
+            ("ui/package.json", format!("lezer-promql\": \"^0.{editor}.")),
             ("README.md", format!("HTTP API of Prometheus {prometheus},")),
             ("docs/manual/differences.md", format!("Prometheus {prometheus} and Alertmanager {alertmanager},")),
             (".ci/run", format!("upstream/prometheus-{prometheus}\"")),

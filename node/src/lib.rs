@@ -120,6 +120,7 @@ pub use read::partial::Completeness;
 use read::query_log::QueryLogs;
 pub use read::remote_read::RemoteReadClients;
 pub use read::sql::SqlCaller;
+pub use read::stored_times::{EvenTimes, StoredTimes};
 use read::workers::WorkerPlacement;
 pub use shutdown_deadline::enforce_shutdown_deadline;
 pub use signals::{Request, Signals};

@@ -17,4 +17,5 @@ pub(crate) mod remote_read;
 pub(crate) mod scoped;
 pub(crate) mod sql;
 pub(crate) mod tenants;
+pub(crate) mod stored_times;
 pub(crate) mod workers;

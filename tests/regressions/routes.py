@@ -13,7 +13,7 @@ OPEN = [
     r"GET /[a-z-]*|GET /(assets/.*|favicon\..*|tenant/.*|distributor/ha_tracker)|GET (/pushgateway)?/-/(healthy|ready)",
     r"POST /(arrow\.flight.*|otlp/v1/metrics|mimir/api/v1/push)|.* /pushgateway(/api/v1)?/metrics.*",
     r".* /api/v1/(query|query_range|query_exemplars|explain|sql|read|format_query|parse_query|parse_matchers|labels|label/.*|series|cardinality/.*)",
-    r".* /api/v1/(write|push|otlp/v1/metrics|import|rules/backtest|status/usage|cluster/join)",
+    r".* /api/v1/(write|push|otlp/v1/metrics|import(/stored)?|rules/backtest|status/usage|cluster/join)",
     r"GET /api/v1/(metadata|targets.*|scrape_pools.*|sources|rules|rules/backfills(/\{id\})?|alerts|alertmanagers|alert_history)",
     r"GET /api/v1/(user_limits|user_stats|features|notifications.*|config/documents)",
     r"GET /api/v1/status/(config|identity|flags|warnings|runtimeinfo|buildinfo|tsdb.*|self_metrics|walreplay|cluster|shipping)",

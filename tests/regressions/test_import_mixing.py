@@ -105,6 +105,28 @@ def test_each_series_ends_at_its_first_own_scrape(server, pharos, tmp_path, firs
         assert (code, result["samples"]) == (0, sent)
 
 
+def test_the_blocks_keep_the_time_that_only_they_have(server, pharos, tmp_path):
+    """The cluster has no `up` of its own, so nothing shows beforehand which series it has."""
+    own = {"strays": minutes(20, 100, 30)[::60], "sparse": minutes(20, 100, 30)[::10], "gap": minutes(10, 20, 30) + minutes(90, 100, 30)}
+    write(server, *(series(name, times) for name, times in own.items()))
+    write_hours(tmp_path, {f"{name} instance=i job=j": FIRST for name in [*own, "up"]})
+    assert report(pharos, server, tmp_path)[0] == 0
+    for name, times in own.items():
+        replaced = {time + 37_000 for time in times}
+        kept = [sample for sample in FIRST if sample[0] not in replaced]
+        assert stored(server, name) == {f"{name} instance=i job=j": sorted(kept + [(time, 1) for time in times])}
+
+
+def test_samples_of_a_remote_read_endpoint_are_not_the_clusters_own(group, server, pharos, tmp_path):
+    write(server, series("up", minutes(0, 120, 30)))
+    config = json.dumps({"remote_read": [{"url": f"{url(server)}/api/v1/read", "read_recent": True}]})
+    reader = group.pharos(pharos, ONE_PARTITION, CENTURY, config=config).ready()
+    write(reader, series("other", minutes(0, 1)))
+    write_hours(tmp_path, {"up instance=i job=j": FIRST})
+    code, result = report(pharos, reader, tmp_path)
+    assert (code, result["samples"]) == (0, len(FIRST))
+
+
 def test_credentials_that_may_not_query_need_until(server, pharos, tmp_path):
     token = "pharos_" + "A" * 43
     (tmp_path / "token").write_text(token)

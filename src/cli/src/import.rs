@@ -150,13 +150,14 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let header = matches.get_one::<String>("tenant").cloned();
     let tenant = header.as_deref().map_or(Ok(TenantId::anonymous()), TenantId::new).context("--tenant")?;
     let client = Client::new(matches)?.with_tenant(header)?.with_timeout(REQUEST_TIMEOUT);
-    let may_query = runtime.block_on(destination::may_query(&client));
-    let destination = Destination { client, tenant, newest_ms, may_query };
+    let may_compare = runtime.block_on(destination::may_compare(&client));
+    let destination = Destination { client, tenant, newest_ms, may_compare };
 
     runtime.block_on(preflight::warn_of_retention(&plan, &destination))?;
     ensure!(
-        may_query || until_ms.is_some(),
-        "these credentials may not query, so the samples that Pharos has scraped or received itself could count twice. \
+        may_compare || until_ms.is_some(),
+        "these credentials may not query the whole tenant, or the server is older than this command, so the samples that \
+         Pharos has scraped or received itself could count twice. \
          Nothing was sent. Add the role read, or pass the time at which Pharos began to get these series as --until"
     );
     runtime.block_on(preflight::refuse_other_labels(&plan, &source, &destination))?;

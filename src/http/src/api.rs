@@ -141,6 +141,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/cluster/join", Nothing, post(join::join))
         .route("/admin/cluster/join_token", Operator, post(join::token))
         .route("/import", Tenant(Write), get(import::state).post(import::part))
+        .route("/import/stored", Tenant(Read), post(import::stored))
         .route("/admin/cluster/drain", Operator, post(cluster::drain).put(cluster::drain))
         .route("/admin/cluster/undrain", Operator, post(cluster::undrain).put(cluster::undrain))
         .route("/admin/cluster/remove", Operator, post(cluster::remove).put(cluster::remove))

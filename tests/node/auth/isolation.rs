@@ -22,7 +22,7 @@ const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /
 const ANY_IDENTITY: &str = "GET /version|\
     GET /mimir(/alertmanager)?/api/v1/status/buildinfo|\
     .* /api/v1/(format_query|parse_query|parse_matchers|features|notifications/live|status/(buildinfo|identity|walreplay))";
-const READ: &str = "POST /arrow[.]flight.*|POST /api/v1/rules/backtest|GET /api/v1/rules/backfills.*|\
+const READ: &str = "POST /arrow[.]flight.*|POST /api/v1/(rules/backtest|import/stored)|GET /api/v1/rules/backfills.*|\
     GET /distributor/ha_tracker|GET /mimir/(prometheus/|alertmanager/api/v2/|api/(v1|prom)/rules).*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|\
     alert_history|cardinality/.*|targets|targets/metadata|scrape_pools|sources|\

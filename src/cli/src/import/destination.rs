@@ -7,6 +7,7 @@ use bytes::Bytes;
 use pharos_maintenance::import::ImportState;
 use pharos_model::causes::with_causes;
 use pharos_model::{BlockSpan, LabelSet, TenantId, TimeRange, TimestampMs};
+use pharos_node::StoredTimes;
 use serde_json::Value;
 
 use super::progress::clear_bar;
@@ -14,6 +15,7 @@ use crate::client::{Client, ClientError};
 use crate::eprint_line;
 use crate::fields::{items, text};
 
+const STORED_TIMES: &str = "import/stored";
 /// How long a request is retried while the server is unreachable.
 const SILENCE_MAX: Duration = Duration::from_secs(180);
 /// How long a request is retried while the server reports a temporary error, for example because a partition has no
@@ -29,8 +31,8 @@ pub(super) struct Destination {
     pub tenant: TenantId,
     /// The timestamp of the newest sample in all blocks.
     pub newest_ms: TimestampMs,
-    /// The credentials of an import need not allow queries.
-    pub may_query: bool,
+    /// Whether the cluster says when it has samples. The credentials of an import need not allow that.
+    pub may_compare: bool,
 }
 
 impl Destination {
@@ -53,30 +55,16 @@ impl Destination {
     pub(super) async fn may_have_samples(&self, span: BlockSpan) -> Result<bool, ClientError> {
         let path = format!("labels?start={}&end={}&limit=1", seconds(span.start_ms), seconds(span.end_ms - 1));
         let response = retried(async || self.client.get(&path).await).await?;
-        Ok(!items(&response["data"]).is_empty())
+        // A warning may stand for samples that a limit hides.
+        Ok(!items(&response["data"]).is_empty() || !items(&response["warnings"]).is_empty())
     }
 
-    /// Returns the series that have all these labels, each with the sorted timestamps of its raw samples in the span.
-    pub(super) async fn timestamps(
-        &self,
-        labels: &LabelSet,
-        span: BlockSpan,
-    ) -> Result<Vec<(LabelSet, Vec<TimestampMs>)>, ClientError> {
-        let form = [
-            ("query", format!("{labels}[{}ms]", span.end_ms - span.start_ms)),
-            ("time", seconds(span.end_ms - 1)),
-            ("resolution", "raw".to_owned()),
-        ];
-        let response = retried(async || self.client.post("query", &form).await).await?;
-
-        let mut all = Vec::new();
-        for series in items(&response["data"]["result"]) {
-            let points = items(&series["values"]).iter().chain(items(&series["histograms"]));
-            let mut times = Vec::from_iter(points.filter_map(time_of));
-            times.sort_unstable();
-            all.push((labels_of(series), times));
-        }
-        Ok(all)
+    /// Returns the times of the raw samples in the span, for the series that have all these labels.
+    pub(super) async fn stored_times(&self, labels: &LabelSet, span: BlockSpan) -> Result<StoredTimes, ClientError> {
+        let form =
+            [("match[]", labels.to_string()), ("start", seconds(span.start_ms)), ("end", seconds(span.end_ms - 1))];
+        let mut response = retried(async || self.client.post(STORED_TIMES, &form).await).await?;
+        serde_json::from_value(response["data"].take()).map_err(incompatible_server)
     }
 
     /// Returns the series that have all these labels, and a sample in the span. The series API is less exact about time.
@@ -122,9 +110,12 @@ impl Destination {
     }
 }
 
-/// Returns false if the credentials do not allow queries. Other errors are left to the requests that follow.
-pub(super) async fn may_query(client: &Client) -> bool {
-    !client.get("query?query=1").await.is_err_and(|error| is_denied(&error))
+/// Returns false if the credentials do not allow queries of the whole tenant, or if the server is of release 0.3.0. Other
+/// errors are left to the requests that follow.
+pub(super) async fn may_compare(client: &Client) -> bool {
+    let is_unknown =
+        |error: &ClientError| matches!(error, ClientError::NotJson { status: http::StatusCode::NOT_FOUND, .. });
+    !client.post(STORED_TIMES, &[]).await.is_err_and(|error| is_denied(&error) || is_unknown(&error))
 }
 
 pub(super) fn is_denied(error: &ClientError) -> bool {

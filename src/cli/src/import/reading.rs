@@ -88,7 +88,7 @@ impl<'a> BlockReader<'a> {
         self.index.get(series)
     }
 
-    /// Returns the timestamps of a raw series in a span.
+    /// Returns the timestamps of those chunks of a raw series that overlap a span.
     pub(super) fn timestamps(&mut self, series: SeriesRef, span: BlockSpan) -> Result<Vec<TimestampMs>, BlockError> {
         let chunks = self.series(series)?.chunks;
         let mut times = Vec::new();
@@ -97,7 +97,6 @@ impl<'a> BlockReader<'a> {
             let Ok(raw) = self.segments.read(meta) else { continue };
             let _ = chunk::decode(raw.encoding, raw.data, |sample| times.push(sample.ts));
         }
-        times.retain(|ts| span.contains(*ts));
         Ok(times)
     }
 

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 use pharos_maintenance::import::ImportRefused;
 use pharos_maintenance::import_part::{PART_BYTES_MAX, is_block_name};
-use pharos_model::TimestampMs;
+use pharos_model::{TimeRange, TimestampMs};
 use pharos_node::App;
 use pharos_node::flags::{REMOTE_WRITE_RECEIVER, Senders};
 use serde_json::json;
@@ -15,6 +15,7 @@ use serde_json::json;
 use super::super::body::BodyError;
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
+use super::super::patterns::parse_params;
 use super::success;
 use crate::HttpState;
 use crate::authorization::Authorized;
@@ -46,6 +47,22 @@ pub(crate) async fn state(
     let bytes = bytes.map_err(|error| ApiError::invalid_parameter("bytes", error))?;
     let state = app.node.admin().import_state(&authorized.tenant()?, block, newest_ms, bytes).await.map_err(refused)?;
     Ok(success(&state))
+}
+
+/// Returns when the tenant has samples of the series that `match[]` selects, so that an import does not double them.
+pub(crate) async fn stored(
+    State(app): State<Arc<App>>,
+    authorized: Authorized,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let tenant = authorized.tenant()?;
+    let read = |app: &App, params: &Params| params.selective_matcher_sets(&app.parser_options);
+    let (mut matcher_sets, _patterns) = parse_params(&app, &params, read).await?;
+    let range = TimeRange::new(params.required_time("start")?, params.required_time("end")?);
+    let matchers = matcher_sets.pop().filter(|_| matcher_sets.is_empty() && !range.is_empty());
+    let matchers =
+        matchers.ok_or_else(|| ApiError::bad_data("pass one match[], and an end that is not before the start"))?;
+    Ok(success(&app.stored_times(&tenant, matchers, range).await?))
 }
 
 /// Imports one part, and responds once the part is in the object store.

@@ -72,6 +72,8 @@ pub struct NodeHealth {
 pub enum ProblemSource {
     /// The certificate for other nodes, or its authority, is overdue for renewal.
     ClusterCertificates,
+    /// The import of the data that a Prometheus has left in the storage path.
+    OldHistory,
     /// Requests that are shed.
     Overload,
     /// Scrapes that fail because of the node itself.
@@ -89,6 +91,7 @@ impl NodeHealth {
     pub(crate) fn set_problems(&mut self, source: ProblemSource, problems: Vec<String>) {
         let key = match source {
             ProblemSource::ClusterCertificates => "cluster_certificates",
+            ProblemSource::OldHistory => "old_history",
             ProblemSource::Overload => "overload",
             ProblemSource::Scrapes => "scrapes",
             ProblemSource::Senders => "senders",

@@ -86,6 +86,9 @@ pub struct ClusterStatus {
     /// The recorded series that a repair has left wrong. The node fills it in.
     #[serde(default)]
     pub recording_problems: Vec<String>,
+    /// What the responding node has imported of the data of a Prometheus in its storage path. The node fills it in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_history: Option<String>,
 }
 
 /// The status of the metadata group.
@@ -277,6 +280,7 @@ impl ClusterStatus {
             input_problems: Vec::new(),
             auth_problems: Vec::new(),
             recording_problems: Vec::new(),
+            old_history: None,
         }
     }
 

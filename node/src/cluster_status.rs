@@ -55,7 +55,8 @@ impl Node {
             let jobs = self.meta().backfills().latest();
             let jobs = Vec::from_iter(jobs.iter().map(|job| &**job));
             let recording_problems = late_sources::problems::of_repairs(&jobs, self.clock().now_ms());
-            ClusterStatus { retention_problems, input_problems, recording_problems, ..status }
+            let old_history = self.old_history_note();
+            ClusterStatus { retention_problems, input_problems, recording_problems, old_history, ..status }
         })
     }
 

@@ -1,8 +1,8 @@
 //! The configuration in effect. It is loaded at startup and replaced by a successful reload or a new version of the
 //! document. A failed reload keeps the old configuration.
 
-mod of_cluster;
 mod newer_keys;
+mod of_cluster;
 mod removals;
 mod report;
 mod source;

@@ -46,6 +46,7 @@ pub mod views;
 // What those paths share.
 mod machine;
 mod memory_budget;
+mod old_history;
 mod owned_runtime;
 mod peers;
 mod process_metrics;
@@ -110,6 +111,7 @@ use kubernetes::Kubernetes;
 pub use kubernetes::KubernetesStatus;
 pub use lifecycle::{run_until_stopped, stop_accepting};
 pub use memory_budget::MemoryShares;
+pub use old_history::HistoryReport;
 pub use open::NodeContext;
 pub use peers::load::process_cpu_seconds;
 use query_threads::QueryThreads;
@@ -146,6 +148,7 @@ pub struct Node {
     limits: Arc<TenantLimits>,
     sources: SourceMonitor,
     dropping: dropping::Dropping,
+    old_history: old_history::OldHistory,
     usage: UsageSource,
     source: Arc<dyn SeriesSource>,
     partial_reads: read::partial::PartialReads,
@@ -345,8 +348,6 @@ pub struct App(Opaque<Services>);
 #[derive(Debug)]
 pub struct Services {
     pub flags: ServerFlags,
-    /// The notice about the data of a Prometheus that was in the storage path at the start.
-    pub prometheus_data: Option<String>,
     pub clock: Arc<dyn Clock>,
     pub registry: Registry,
     pub parser_options: ParserOptions,

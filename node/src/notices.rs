@@ -1,10 +1,8 @@
 //! What a user who comes from Prometheus must be told, in the log and on every page of the web UI.
 
-use std::net::IpAddr;
 use std::path::Path;
 
 use pharos_config::Config;
-use pharos_ingest::scrape::target::ExternalAddress;
 
 use crate::flags::ServerFlags;
 
@@ -24,41 +22,4 @@ pub(crate) fn storage_on_nfs(storage_path: &Path) -> Option<String> {
     is_nfs.then(|| {
         "The storage path is on NFS, whose locks and failures can corrupt the WAL. Move it to a local disk. Only --object-store may be on NFS.".to_owned()
     })
-}
-
-/// Returns the URL for a command on this machine. The host name does not lead to a node that listens on one address.
-pub(crate) fn own_url(flags: &ServerFlags, external: &ExternalAddress) -> String {
-    let is_any = |host: &str| {
-        host.is_empty() || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
-    };
-    // A certificate usually covers only the host name.
-    let is_plain = flags.web_external_url.is_empty() && external.scheme == "http";
-    let host = match flags.listen_addresses.first().and_then(|address| address.rsplit_once(':')) {
-        Some((host, _)) if is_plain && !is_any(host) => {
-            format!("{host}:{}", external.listen_port)
-        }
-        _ => external.host.clone(),
-    };
-    format!("{}://{host}{}", external.scheme, flags.web_external_prefix)
-}
-
-/// Returns how to import the data of a Prometheus, if the storage path has any. `url` is that of this node.
-pub(crate) fn prometheus_data(storage_path: &Path, url: &str) -> Option<String> {
-    let is_block = |path: &Path| path.join("meta.json").is_file() && path.join("chunks").is_dir();
-    let has_blocks = std::fs::read_dir(storage_path).ok()?.flatten().any(|entry| is_block(&entry.path()));
-    let absolute = std::path::absolute(storage_path).ok()?;
-    let path = absolute.display();
-    let argument = shell_word(&path.to_string());
-    let of_blocks = has_blocks.then(|| {
-        format!("Queries do not see the Prometheus blocks in {path} until you run `pharos import {argument} --url={url}`. Then move them away, and this notice ends at the next start.")
-    });
-    let of_head = storage_path.join("chunks_head").is_dir().then(|| {
-        format!("The newest samples of Prometheus are only in {path}/wal and chunks_head. To keep them, take a snapshot with Prometheus and pass it to `pharos import`.")
-    });
-    of_blocks.into_iter().chain(of_head).reduce(|first, second| format!("{first} {second}"))
-}
-
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

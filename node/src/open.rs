@@ -87,6 +87,7 @@ impl Node {
             is_restored,
             known_tenants: Default::default(),
             dropping: crate::dropping::Dropping::default(),
+            old_history: crate::old_history::OldHistory::default(),
             deadlines: pharos_overload::Deadlines::default(),
             emergency: crate::alerting::emergency::open_exchange(
                 local.clone(),

@@ -16,6 +16,6 @@ pub(crate) mod query_log;
 pub(crate) mod remote_read;
 pub(crate) mod scoped;
 pub(crate) mod sql;
-pub(crate) mod tenants;
 pub(crate) mod stored_times;
+pub(crate) mod tenants;
 pub(crate) mod workers;

@@ -20,7 +20,7 @@ use pharos_cluster::meta::Documents;
 use pharos_config::Loaded;
 use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_model::supervisor::Need;
-use pharos_model::{Clock, TenantId};
+use pharos_model::{Clock, Periods, TenantId};
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::host::Host;
 use pharos_replica::leader_costs::CostReporter;
@@ -63,6 +63,8 @@ pub struct ProcessContext {
     pub stop: CancellationToken,
     /// Has the allocator return freed memory at once, or after its usual delay again. It may block while it returns memory.
     pub return_freed_memory_at_once: fn(bool),
+    /// The times that the process will import from the data of a Prometheus.
+    pub pending_history: Periods,
 }
 
 /// The contents of `--config.file`, of the rule files that it references, and of `--auth.operator-token-file`.
@@ -117,7 +119,8 @@ async fn start_app(
     let (mut config, rule_files) = config::first(&flags, files.loaded, files.rules, node, clock);
     let limits = configure_store(node, &flags, &config.loaded, &documents);
     let address = external_address(&flags, process.web, process.uses_tls);
-    let prometheus_data = add_notices(&mut flags, &address);
+    add_notices(&mut flags);
+    expect_history(node, process.pending_history.clone(), &config.loaded);
 
     let queries = Queries::start(&store, &flags, &config.loaded)?;
     let connections_max = process.connections.limit;
@@ -156,7 +159,6 @@ async fn start_app(
         otlp: RwLock::new(otlp::settings(&flags, &config.loaded.config.otlp)),
         auth,
         flags,
-        prometheus_data,
         started_ms: process.started_ms,
         stop: process.stop,
         config: RwLock::new(Arc::new(config)),
@@ -221,17 +223,19 @@ fn configure_store(node: &Arc<Node>, flags: &ServerFlags, loaded: &Loaded, docum
     limits
 }
 
-/// Logs the notices of this start and adds them to the warnings. Returns the one about the data of a Prometheus.
-fn add_notices(flags: &mut ServerFlags, address: &ExternalAddress) -> Option<String> {
-    let prometheus_data = notices::prometheus_data(&flags.node.storage_path, &notices::own_url(flags, address));
+/// Logs the notices of this start and adds them to the warnings.
+fn add_notices(flags: &mut ServerFlags) {
     let dry_run = flags.alertmanager.is_dry_run.then(|| notices::DRY_RUN.to_owned());
-    for notice in
-        prometheus_data.clone().into_iter().chain(dry_run).chain(notices::storage_on_nfs(&flags.node.storage_path))
-    {
+    for notice in dry_run.into_iter().chain(notices::storage_on_nfs(&flags.node.storage_path)) {
         tracing::warn!("{notice}");
         flags.warnings.push(notice);
     }
-    prometheus_data
+}
+
+fn expect_history(node: &Node, pending: Periods, loaded: &Loaded) {
+    let global = &loaded.config.global;
+    let interval = global.scrape_interval.as_std().max(global.evaluation_interval.as_std());
+    node.old_history.expect(pending, node.clock().now_ms(), interval.as_millis() as i64);
 }
 
 /// Returns what the rules of the tenant `anonymous` read and write. The other users of rules derive theirs from it.
@@ -248,6 +252,7 @@ fn rule_store(store: &OpenStore, queries: &Queries, ingestion: &Ingestion, auth:
         shared_scans: None,
         origin: None,
         parsed: Arc::default(),
+        group: None,
         alert_account: None,
         costs: Arc::default(),
         group_cost: None,

@@ -19,9 +19,10 @@ use std::time::Duration;
 
 use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
 use pharos_model::selector::names_of;
-use pharos_model::{MatchOp, Matcher, ReadScope, TenantId, TenantScope};
-use pharos_query::Warning;
+use pharos_model::tenant::ANONYMOUS;
+use pharos_model::{MatchOp, Matcher, ReadScope, TenantId, TenantScope, TimeRange, TimestampMs};
 use pharos_query::engine::{ReadObserver, Reader};
+use pharos_query::{Warning, WarningKind};
 use prometheus::Registry;
 
 use crate::flags::ServerFlags;
@@ -63,14 +64,29 @@ impl Reads {
 
 impl ReadObserver for Reads {
     fn is_active(&self) -> bool {
-        self.recorder.is_some() || !self.node.drop_rules().is_empty()
+        self.recorder.is_some() || !self.node.drop_rules().is_empty() || self.lacks_history()
     }
 
     fn observe(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]]) -> Vec<Warning> {
         if let Some(recorder) = &self.recorder {
             recorder.record(scope, reader, selectors, self.node.clock().now_ms());
         }
-        dropping::warnings(self.node.drop_rules(), scope, selectors)
+        let mut warnings = dropping::warnings(self.node.drop_rules(), scope, selectors);
+        // The times of these reads are not known here.
+        if matches!(reader, Reader::Sql | Reader::RemoteRead | Reader::Lookup) {
+            let of_all_times = self.observe_times(scope, TimeRange::ALL, None);
+            warnings.extend(of_all_times.into_iter().filter(|warning| warning.kind == WarningKind::Importing));
+        }
+        warnings
+    }
+
+    fn lacks_history(&self) -> bool {
+        self.node.old_history.is_incomplete()
+    }
+
+    fn observe_times(&self, scope: &ReadScope, range: TimeRange, newest_at: Option<TimestampMs>) -> Vec<Warning> {
+        let is_concerned = scope.tenants().iter().any(|part| part.tenant.as_str() == ANONYMOUS);
+        if is_concerned { self.node.old_history.warnings(range, newest_at) } else { Vec::new() }
     }
 
     fn ran(&self, tenant: &TenantId, duration: Duration) {

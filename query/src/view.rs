@@ -224,7 +224,7 @@ impl SourceResponse {
         // No retry returns samples that are lost, expired, dropped or hidden, so their warnings are passed on.
         let is_failure = |warning: &&Warning| {
             use WarningKind as K;
-            matches!(warning.kind, K::Partial | K::RemoteStore | K::Truncated | K::Unknown)
+            matches!(warning.kind, K::Partial | K::RemoteStore | K::Importing | K::Truncated | K::Unknown)
         };
         match self.warnings.iter().find(is_failure) {
             Some(warning) => Err(SourceError::Unavailable(format!("its result may lack data: {warning}"))),

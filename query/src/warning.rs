@@ -7,12 +7,13 @@ mod parse;
 use std::fmt;
 
 use pharos_model::time::rfc3339;
-use pharos_model::{Matcher, ReadScope, TenantId, TimestampMs, duration};
+use pharos_model::{Matcher, ReadScope, TenantId, TimeRange, TimestampMs, duration};
 use pharos_storage::manifest::LostSamples;
 
 // Other releases recognize warnings by these beginnings, so they must not change.
 const PROMQL: &str = "PromQL warning: ";
 const PARTIAL: &str = "partial response";
+const IMPORTING: &str = "the history of Prometheus is still being imported";
 const LOST_FILE: &str = "the result may be incomplete: a data file";
 const EXPIRED: &str = "some raw samples are past retention";
 const DOWNSAMPLED: &str = "some raw samples are past retention, so downsampled data was read";
@@ -28,6 +29,8 @@ pub enum WarningKind {
     Partial,
     /// A remote read endpoint contributed nothing.
     RemoteStore,
+    /// The node has not yet imported that time from the Prometheus whose place it has taken.
+    Importing,
     LostFile,
     /// Raw samples are past retention, and their downsampled data was not read.
     Expired,
@@ -79,6 +82,18 @@ impl Warning {
 
     pub fn some_dropped(tenant: &TenantId) -> Self {
         Self::new(WarningKind::SomeDropped, format!("{SOME_DROPPED} in tenant {tenant}"))
+    }
+
+    pub fn importing(until_ms: TimestampMs) -> Self {
+        Self::new(WarningKind::Importing, format!("{IMPORTING}, so samples up to {} are missing", rfc3339(until_ms)))
+    }
+
+    pub fn not_imported(times: TimeRange) -> Self {
+        let until = rfc3339(times.end_ms);
+        Self::new(
+            WarningKind::LostFile,
+            format!("{LOST_FILE} of Prometheus with samples up to {until} could not be imported"),
+        )
     }
 
     pub(crate) fn without_source(failure: &impl fmt::Display) -> Self {

@@ -44,6 +44,7 @@ fn every_alert_has_a_test_and_something_to_do() {
         "PharosMemoryShort",
         "PharosObjectStoreMismatch",
         "PharosRetentionWillDeleteData",
+        "PharosRulesWaitForHistory",
         "PharosSourceLate",
         "PharosUnhealthy",
         "PharosTenantSeriesRefused",

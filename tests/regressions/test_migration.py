@@ -399,8 +399,8 @@ def test_a_dry_run_in_the_directory_of_prometheus_warns_and_suppresses_nothing(g
     command = [pharos, "server", *files, ONE_PARTITION, "--web.listen-address=127.0.0.1:{port}", "--alerts.dry-run"]
     server = group.start(command, json.dumps(config)).ready()
     for shown in [log_of(server), banners(server), str(server.data("/api/v1/status/warnings"))]:
-        assert f"pharos import {tmp_path}/data --url={url(server)}`" in shown and "does not stop remote_write" in shown
-    output(pharos, "import", tmp_path / "data", f"--url={url(server)}")
+        assert "does not stop remote_write" in shown
+    eventually("the history is imported", lambda: "no longer needs" in banners(server))
     assert total(server, "count_over_time(up[2h])") == 1
 
     eventually("the Alertmanager is discovered", lambda: server.data("/api/v1/alertmanagers")["activeAlertmanagers"])

@@ -182,6 +182,7 @@ impl HealthMonitor {
         alerts.extend(undone_work::alert(&node.input_differences.lock().overdue()));
         alerts.extend(built_in::unhealthy(&node.lasting_faults.lock()));
         alerts.extend(late_sources::alert::of_node(node));
+        alerts.extend(node.old_history.alert(node.clock().now_ms()));
         self.raise(alerts, previous);
 
         // This comes last, because an Alertmanager that has just started notifies as soon as it knows that nodes are missing.

@@ -7,6 +7,7 @@ use pharos_model::{Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_query::{QueryError, QueryOptions, Value};
 use serde::{Deserialize, Serialize};
 
+use super::index_query::IndexRequest;
 use crate::App;
 
 /// The ascending timestamps of each series, by the hash of its labels.
@@ -24,6 +25,20 @@ impl EvenTimes {
 }
 
 impl App {
+    /// Returns false only if the tenant has no sample in the range.
+    pub async fn may_have_samples(&self, tenant: &TenantId, range: TimeRange) -> Result<bool, QueryError> {
+        let request = |memory| IndexRequest {
+            tenant: tenant.clone(),
+            matcher_sets: Vec::new(),
+            range,
+            limit: 1,
+            memory,
+            outage: None,
+        };
+        let (names, _memory) = self.lookups.run(tenant, |memory| self.node.label_names(request(memory))).await?;
+        Ok(!names.is_empty())
+    }
+
     /// Returns the times of the raw samples that the cluster itself stores, without staleness markers. Remote read
     /// endpoints and `max_query_lookback` have no effect, because they would make an import lose or double samples.
     pub async fn stored_times(

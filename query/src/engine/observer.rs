@@ -1,9 +1,10 @@
 //! Tells the node which selectors are read and how long queries run, and lets it warn about the selectors.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use pharos_model::{Matcher, ReadScope, TenantId};
+use pharos_model::{Matcher, ReadScope, TenantId, TimeRange, TimestampMs};
 
 use super::run::QueryRun;
 use super::{Engine, QueryOptions};
@@ -50,6 +51,13 @@ pub trait ReadObserver: fmt::Debug + Send + Sync {
     /// Returns warnings for the result.
     fn observe(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]]) -> Vec<Warning>;
 
+    /// Returns `false` while [`Self::observe_times`] would return nothing.
+    fn lacks_history(&self) -> bool;
+
+    /// Returns warnings about the samples in `range` that are not stored yet. With `newest_at`, the read needs only the
+    /// newest samples as of that time or later.
+    fn observe_times(&self, scope: &ReadScope, range: TimeRange, newest_at: Option<TimestampMs>) -> Vec<Warning>;
+
     /// Learns that a query has held a concurrency slot for this long, whatever its outcome.
     fn ran(&self, _tenant: &TenantId, _duration: Duration) {}
 }
@@ -85,6 +93,21 @@ impl QueryRun<'_> {
 
         let stored: Vec<_> = written().into_iter().map(stored_matchers).collect();
         self.engine.observe(self.tenant, self.options, || stored.iter().map(Vec::as_slice).collect())
+    }
+
+    /// This must precede the read, or history that arrives in between would hide that the read lacks it.
+    pub(super) fn history_warnings(&self, query: &Query) -> BTreeSet<Warning> {
+        let observer = self.engine.observer.as_ref().filter(|it| !self.options.is_unobserved && it.lacks_history());
+        let Some(observer) = observer else { return BTreeSet::new() };
+        let scope = self.options.scope.clone().unwrap_or_else(|| ReadScope::of(self.tenant.clone()));
+
+        let mut warnings = BTreeSet::new();
+        for request in self.first_requests(query) {
+            let TimeRange { start_ms, end_ms } = request.range;
+            let range = TimeRange::new(start_ms, end_ms.max(self.times.end_ms));
+            warnings.extend(observer.observe_times(&scope, range, request.newest_only.then_some(end_ms)));
+        }
+        warnings
     }
 }
 

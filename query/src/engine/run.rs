@@ -73,6 +73,7 @@ impl QueryRun<'_> {
         let observed = self.observe(&lowered.query);
         self.registered.usage.call_once(|| self.record_usage(&tree));
 
+        let of_history = self.history_warnings(&lowered.query);
         let remote = self.evaluate_with_remote(&tree, &lowered).await?;
         let (query, evaluated) = match remote.evaluated {
             Some(evaluated) => evaluated,
@@ -87,6 +88,7 @@ impl QueryRun<'_> {
 
         let (value, _) = evaluated?;
         let (mut warnings, infos) = query.annotations.render(self.expression.text);
+        warnings.extend(of_history);
         warnings.extend(remote.warnings);
         warnings.extend(self.lookback_warnings(&lowered.query));
         warnings.extend(observed);

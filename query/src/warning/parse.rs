@@ -2,14 +2,15 @@
 //! its text.
 
 use super::{
-    ALL_DROPPED, DOWNSAMPLED, EXPIRED, LOST_FILE, PARTIAL, PROMQL, SOME_DROPPED, TRUNCATED, UNDERCOUNT, Warning,
-    WarningKind,
+    ALL_DROPPED, DOWNSAMPLED, EXPIRED, IMPORTING, LOST_FILE, PARTIAL, PROMQL, SOME_DROPPED, TRUNCATED, UNDERCOUNT,
+    Warning, WarningKind,
 };
 
 /// The first match counts. Only beginnings are compared, because the rest may quote label values and errors.
-const BEGINNINGS: [(&str, WarningKind); 12] = [
+const BEGINNINGS: [(&str, WarningKind); 13] = [
     (PARTIAL, WarningKind::Partial),
     ("remote_read: ", WarningKind::RemoteStore),
+    (IMPORTING, WarningKind::Importing),
     (LOST_FILE, WarningKind::LostFile),
     (DOWNSAMPLED, WarningKind::Downsampled),
     (EXPIRED, WarningKind::Expired),
@@ -42,7 +43,7 @@ impl WarningKind {
 
 #[cfg(test)]
 mod tests {
-    use pharos_model::{Matcher, ReadScope, TenantId};
+    use pharos_model::{Matcher, ReadScope, TenantId, TimeRange};
 
     use super::*;
     use crate::functions::{Severity, annotations};
@@ -59,6 +60,8 @@ mod tests {
 
         for warning in [
             Warning::without_source(&"source eu: cannot read drop.yml"),
+            Warning::importing(0),
+            Warning::not_imported(TimeRange::new(0, 1)),
             Warning::lost_file(&lost),
             Warning::lost_file(&lost).in_promql(),
             Warning::expired().in_promql(),

@@ -10,6 +10,7 @@ mod choice;
 mod destination;
 mod duplicates;
 mod family;
+pub(crate) mod in_place;
 mod ledger;
 mod listing;
 mod naming;
@@ -44,7 +45,7 @@ use super::client::{Client, connection_args};
 use super::output::{self, Output};
 use super::table::time;
 use super::{eprint_line, time_flag};
-use destination::Destination;
+use destination::{Cluster, Destination};
 use other_imports::{ANY_BLOCK, OtherImports};
 use plan::Plan;
 use replica_labels::ReplicaLabel;
@@ -151,7 +152,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let tenant = header.as_deref().map_or(Ok(TenantId::anonymous()), TenantId::new).context("--tenant")?;
     let client = Client::new(matches)?.with_tenant(header)?.with_timeout(REQUEST_TIMEOUT);
     let may_compare = runtime.block_on(destination::may_compare(&client));
-    let destination = Destination { client, tenant, newest_ms, may_compare };
+    let destination = Destination { cluster: Cluster::Remote(Box::new(client)), tenant, newest_ms, may_compare };
 
     runtime.block_on(preflight::warn_of_retention(&plan, &destination))?;
     ensure!(

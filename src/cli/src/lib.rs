@@ -123,8 +123,8 @@ fn set_time_zone() {
 
 fn dispatch(matches: &ArgMatches, program: &str, manual: &'static Manual) -> anyhow::Result<ExitCode> {
     match matches.subcommand() {
-        Some(("server", matches)) => server::run(matches, program, manual),
-        Some(("alertmanager", matches)) => server::run_alertmanager(matches, manual),
+        Some(("server", matches)) => server::run(matches, program, manual, import::in_place::for_server),
+        Some(("alertmanager", matches)) => server::run_alertmanager(matches, manual, import::in_place::for_server),
         Some(("auth", _)) => auth::run(),
         Some(("backup", matches)) => backup::run(matches),
         Some(("check", matches)) => check::run(matches),

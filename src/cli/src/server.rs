@@ -8,7 +8,7 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use clap::ArgMatches;
-use pharos_http::process::ServerError;
+use pharos_http::process::{HistoryImport, ServerError};
 use pharos_http::{Manual, process};
 use pharos_node::flags::{FlagError, ServerFlags, given_values};
 use pharos_node::{StartError, log};
@@ -21,8 +21,16 @@ use super::{EXIT_USAGE, EXIT_WRONG_MODE};
 /// How long the process waits for abandoned file operations before it exits. They may hang with their file system.
 const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(2);
 
+/// Finds the data of a Prometheus in the storage path.
+type History = fn(&ServerFlags) -> HistoryImport;
+
 /// `program` is the name under which the binary was invoked.
-pub(crate) fn run(matches: &ArgMatches, program: &str, manual: &'static Manual) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(
+    matches: &ArgMatches,
+    program: &str,
+    manual: &'static Manual,
+    history: History,
+) -> anyhow::Result<ExitCode> {
     install_crypto();
     let secured = secured::prepare(&given_values(matches))?;
     let defaults = secured.as_ref().map(|secured| secured.defaults.clone()).unwrap_or_default();
@@ -31,19 +39,24 @@ pub(crate) fn run(matches: &ArgMatches, program: &str, manual: &'static Manual) 
         "prometheus" => ServerFlags::from_prometheus(matches, &defaults),
         _ => ServerFlags::with_defaults(matches, &defaults),
     };
-    serve(flags, secured, manual)
+    serve(flags, secured, manual, history)
 }
 
 /// Like [`run`], but takes the Alertmanager's flags.
-pub(crate) fn run_alertmanager(matches: &ArgMatches, manual: &'static Manual) -> anyhow::Result<ExitCode> {
+pub(crate) fn run_alertmanager(
+    matches: &ArgMatches,
+    manual: &'static Manual,
+    history: History,
+) -> anyhow::Result<ExitCode> {
     let system = rustix::system::uname();
-    serve(ServerFlags::from_alertmanagers(matches, &system.nodename().to_string_lossy()), None, manual)
+    serve(ServerFlags::from_alertmanagers(matches, &system.nodename().to_string_lossy()), None, manual, history)
 }
 
 fn serve(
     flags: Result<ServerFlags, FlagError>,
     secured: Option<Secured>,
     manual: &'static Manual,
+    history: History,
 ) -> anyhow::Result<ExitCode> {
     let mut flags = match flags {
         Ok(flags) => flags,
@@ -82,7 +95,8 @@ fn serve(
         secured::install(secured, &mut flags)?;
     }
 
-    let outcome = runtime.block_on(process::run(flags, manual));
+    let import = history(&flags);
+    let outcome = runtime.block_on(process::run(flags, manual, import));
     runtime.shutdown_timeout(BLOCKING_WAIT_MAX);
 
     Ok(match outcome {

@@ -76,6 +76,12 @@ impl From<BlockSpan> for Spans {
     }
 }
 
+impl From<Spans> for Periods {
+    fn from(spans: Spans) -> Self {
+        spans.0
+    }
+}
+
 /// A span that ends before it starts counts as empty.
 impl FromIterator<BlockSpan> for Spans {
     fn from_iter<I: IntoIterator<Item = BlockSpan>>(spans: I) -> Self {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use futures::future::LocalBoxFuture;
 use pharos_fs::Disk;
-use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
+use pharos_model::{Clock, Periods};
 use pharos_node::flags::ServerFlags;
-use pharos_node::{ConfigFiles, MemoryShares, ProcessContext, Signals, StartError, connection_limit};
+use pharos_node::{App, ConfigFiles, MemoryShares, ProcessContext, Signals, StartError, connection_limit};
 use pharos_replica::host::RealHost;
 use prometheus::Registry;
 use tokio::sync::watch;
@@ -42,13 +42,25 @@ pub enum ServerError {
     App(#[from] StartError),
 }
 
+/// The import of the data that a Prometheus has left in the storage path.
+#[derive(Debug)]
+pub struct HistoryImport {
+    pub pending: Periods,
+    /// It is called once the node is open, and must not block.
+    pub start: fn(Arc<App>),
+}
+
 /// Runs a node until it is shut down.
-pub fn run(flags: ServerFlags, manual: &'static Manual) -> LocalBoxFuture<'static, Result<(), ServerError>> {
-    Box::pin(serve(flags, manual))
+pub fn run(
+    flags: ServerFlags,
+    manual: &'static Manual,
+    import: HistoryImport,
+) -> LocalBoxFuture<'static, Result<(), ServerError>> {
+    Box::pin(serve(flags, manual, import))
 }
 
 #[expect(clippy::result_large_err, reason = "it is called once, at startup")]
-async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), ServerError> {
+async fn serve(mut flags: ServerFlags, manual: &'static Manual, import: HistoryImport) -> Result<(), ServerError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let started_ms = clock.now_ms();
     pharos_tick::align(started_ms);
@@ -105,6 +117,7 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
             phase,
             stop,
             return_freed_memory_at_once: crate::allocator::return_freed_memory_at_once,
+            pending_history: import.pending,
         };
 
         let app = tokio::select! {
@@ -130,6 +143,7 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
             }
         }
         gate.open(crate::router(HttpState::new(app.clone(), manual, is_loopback_only)?));
+        (import.start)(app.clone());
         info!("Server is ready to receive web requests.");
 
         let ended = pharos_node::run_until_stopped(&app, async || signals.next().await).await;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::{BlockError, Index, Meta, Reason, Segments, Tombstones};
 
 /// An open block.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Block {
     pub path: PathBuf,
     pub meta: Meta,

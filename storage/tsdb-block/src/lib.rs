@@ -1,5 +1,5 @@
 //! Reads and writes Prometheus TSDB blocks, which Thanos and Mimir also use: `meta.json`, the index, chunk files and
-//! tombstones.
+//! tombstones. It also turns the WAL of a Prometheus into a block.
 //!
 //! Decoders are pure functions on slices. Files are read in ranges through [`ReadAt`], so a block of any size needs
 //! little memory: the offset of every 32nd symbol in the index, and one series. Postings lists are written but never
@@ -29,6 +29,9 @@ pub mod chunk;
 
 mod writer;
 pub use writer::{BlockWriter, WriteError, WrittenBlock};
+
+mod wal;
+pub use wal::{Wal, WalSurvey};
 
 mod ulid;
 pub use ulid::ulid;

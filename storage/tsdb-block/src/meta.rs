@@ -34,6 +34,8 @@ pub struct Meta {
 struct Compaction {
     /// The IDs of the uncompacted blocks that this one was made from.
     sources: Option<BTreeSet<String>>,
+    /// Prometheus marks the blocks that have only some samples of their time, such as those that arrived out of order.
+    hints: Option<Vec<String>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -82,6 +84,11 @@ impl Meta {
     pub fn has_sources_in<'a>(&self, others: impl IntoIterator<Item = &'a Self>) -> bool {
         let known = BTreeSet::from_iter(others.into_iter().flat_map(|other| other.compaction.sources.iter().flatten()));
         self.compaction.sources.iter().flatten().all(|source| known.contains(source))
+    }
+
+    /// Returns whether Prometheus ignores the samples in its WAL that precede the end of this block.
+    pub fn ends_head(&self) -> bool {
+        self.compaction.hints.as_ref().is_none_or(Vec::is_empty)
     }
 
     /// Returns the resolution of a block that Thanos has downsampled, in milliseconds, or 0 for raw samples.

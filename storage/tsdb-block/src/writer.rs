@@ -39,7 +39,7 @@ pub enum WriteError {
 }
 
 impl WriteError {
-    fn of(file: &Path) -> impl Fn(io::Error) -> Self {
+    pub(crate) fn of(file: &Path) -> impl Fn(io::Error) -> Self {
         move |source| Self::Io { file: file.to_owned(), source }
     }
 }

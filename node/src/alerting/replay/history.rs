@@ -107,7 +107,7 @@ impl History for ClusterHistory {
         Box::pin(async move {
             let mut outcome = self.evaluate(expression, steps, overlay).await?;
             if self.is_backfill {
-                check_remote_stores(&outcome.warnings)?;
+                check_available(&outcome.warnings)?;
                 // These warnings concern a whole range. The job names the slots that they affect, and skips those.
                 outcome
                     .warnings
@@ -126,7 +126,7 @@ impl History for ClusterHistory {
         Box::pin(async move {
             let reading = self.engine.samples(&self.tenant, matchers, range, self.options.clone());
             let outcome = reading.await.map_err(range_error)?;
-            check_remote_stores(&outcome.warnings)?;
+            check_available(&outcome.warnings)?;
             let Value::Matrix(matrix) = outcome.value else { unreachable!("samples are a matrix") };
             Ok(StoredSamples {
                 series: matrix.into_iter().map(in_time_order).collect(),
@@ -152,8 +152,9 @@ impl History for ClusterHistory {
     }
 }
 
-fn check_remote_stores(warnings: &[Warning]) -> Result<(), ReplayError> {
-    let failure = warnings.iter().find(|warning| warning.kind == WarningKind::RemoteStore);
+fn check_available(warnings: &[Warning]) -> Result<(), ReplayError> {
+    let failure =
+        warnings.iter().find(|warning| matches!(warning.kind, WarningKind::RemoteStore | WarningKind::Importing));
     failure.map_or(Ok(()), |failure| Err(ReplayError::Unavailable(failure.to_string())))
 }
 

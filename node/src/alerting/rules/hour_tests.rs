@@ -198,6 +198,7 @@ impl Bench {
             shared_scans: None,
             origin: None,
             parsed: Arc::default(),
+            group: None,
             alert_account: None,
             costs: Arc::default(),
             group_cost: None,

@@ -21,6 +21,7 @@ use pharos_query::{Engine, QueryOptions, Resolution, SharedScans, Value, VectorE
 use pharos_replica::leader_costs::{RuleCosts, RuleGroupCost};
 use pharos_replica::outage::Outage;
 use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::doubt::{Doubt, Effect};
 use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::gap::Gap;
 use pharos_rules::group::Rule;
@@ -30,6 +31,7 @@ use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
 
 use super::outage_reads::OutageReads;
 use super::source_access::SourceAccess;
+use crate::old_history::Evaluation;
 use crate::read::index_query::abandoned;
 use crate::{IndexRequest, Newest, NewestValue, Node, dropping};
 
@@ -61,6 +63,8 @@ pub struct ClusterStore {
     /// The expressions of the group's rules by their source, in canonical form and parsed. They are cached because each
     /// is evaluated repeatedly and compiling regular expressions is slow.
     pub parsed: Arc<HashMap<String, (String, Expr)>>,
+    /// The interval of the group, and the name and the source of each of its rules.
+    pub group: Option<Arc<(i64, Vec<[String; 2]>)>>,
     /// The memory of the group's alerts.
     pub alert_account: Option<Arc<Account>>,
     /// The costs of all groups, and that of this one.
@@ -95,6 +99,7 @@ impl Store for ClusterStore {
         let source_access = self.auth.as_ref().and_then(|auth| SourceAccess::of_group(auth, &self.tenant, configured));
         let partition =
             partition::of_rule_group(&self.tenant, file_key, &group.name, self.node.cluster.cluster().partitions);
+        let names = group.rules.iter().map(|rule| [rule.name(), rule.source()].map(str::to_owned));
         let interval = Duration::from_millis(interval_ms.unsigned_abs());
         Some(Arc::new(Self {
             // An emergency evaluation does not follow the leaderships.
@@ -103,6 +108,7 @@ impl Store for ClusterStore {
             source_access: source_access.map(Arc::new),
             origin: Some(Arc::new(origin)),
             parsed: Arc::new(parsed.collect()),
+            group: Some(Arc::new((*interval_ms, names.collect()))),
             alert_account: Some(Arc::new(self.node.alert_budget.account(self.tenant.as_str(), Use::Rules))),
             ..self.clone()
         }))
@@ -188,6 +194,7 @@ fn input_warning(Warning { kind, text }: Warning) -> Option<InputWarning> {
     let kind = match kind {
         K::Partial
         | K::RemoteStore
+        | K::Importing
         | K::LostFile
         | K::Expired
         | K::Undercount
@@ -258,8 +265,36 @@ impl ClusterStore {
         if let Some(cost) = &self.group_cost {
             cost.add_query(at, outcome.stats.peak_samples, elements.len());
         }
+        let reads_pending = outcome.warnings.iter().any(|warning| warning.kind == WarningKind::Importing);
         let warnings = outcome.warnings.into_iter().filter_map(input_warning).collect();
-        Ok(RuleInput { elements, warnings, ..RuleInput::default() })
+        let mut input = RuleInput { elements, warnings, ..RuleInput::default() };
+        if self.waits_for_history(expression, reads_pending) {
+            let reason = "its input depends on the history of Prometheus, which is still being imported";
+            input.doubts.add_for_labels(&LabelSet::empty(), Doubt::new(Effect::HoldsAll, reason));
+            input
+                .warnings
+                .push(InputWarning { kind: InputWarningKind::Held, text: format!("the rule waits, because {reason}") });
+        }
+        Ok(input)
+    }
+
+    fn waits_for_history(&self, expression: &str, reads_pending: bool) -> bool {
+        let history = &self.node.old_history;
+        let now_ms = self.node.clock().now_ms();
+        // The rules of other tenants have other series, and the operator's alert must not name them.
+        let group = self.group.as_deref().filter(|_| !self.has_uploaded_rules());
+        let Some((interval_ms, rules)) = group.filter(|_| history.concerns_rules(now_ms) || reads_pending) else {
+            return reads_pending;
+        };
+
+        let inputs = self.engine.inputs(expression).map(|inputs| inputs.selectors).unwrap_or_default();
+        let selectors = Vec::from_iter(inputs.into_iter().map(|(matchers, _)| matchers));
+        let mut waits = reads_pending;
+        for [name, _] in rules.iter().filter(|[_, source]| source == expression) {
+            let evaluation = Evaluation { name, expression, interval_ms: *interval_ms, now_ms, reads_pending };
+            waits |= history.holds(evaluation, &selectors);
+        }
+        waits
     }
 
     fn lookup(&self, matchers: Vec<Matcher>, range: TimeRange, outage: Option<Arc<Outage>>) -> IndexRequest {

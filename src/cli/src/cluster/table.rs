@@ -30,6 +30,7 @@ pub(super) fn show(status: &ClusterStatus, differences: &[Difference], all_parti
     parts.extend((!repairs.is_empty()).then(|| repairs.join("\n")));
     parts.extend(lost_quorum_advice(status).map(str::to_owned));
     parts.extend(dry_run_line(status));
+    parts.extend(status.old_history.clone());
     parts.extend(eras::status_lines(status));
 
     parts.push(nodes(status));

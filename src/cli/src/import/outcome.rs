@@ -12,6 +12,8 @@ use crate::client::ClientError;
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub is_complete: bool,
+    /// Whether it is incomplete only because the retention does not keep all of it.
+    pub is_only_expired: bool,
     pub message: String,
     pub series: Counts,
     /// The progress that shows the block to be stored.
@@ -27,6 +29,10 @@ impl Outcome {
         Self { message, ..Self::default() }
     }
 
+    pub(super) fn expired(message: String) -> Self {
+        Self { is_only_expired: true, ..Self::incomplete(message) }
+    }
+
     pub(super) fn with_remark(mut self, remark: Option<String>) -> Self {
         self.message.extend(remark.map(|remark| format!("; {remark}")));
         self
@@ -34,7 +40,10 @@ impl Outcome {
 
     /// Makes the outcome incomplete if there is a `fault`.
     pub(super) fn with_fault(self, fault: Option<String>) -> Self {
-        Self { is_complete: self.is_complete && fault.is_none(), ..self }.with_remark(fault)
+        if fault.is_none() {
+            return self;
+        }
+        Self { is_complete: false, is_only_expired: false, ..self }.with_remark(fault)
     }
 
     pub(super) fn with_series(self, series: Counts) -> Self {

@@ -17,6 +17,7 @@ const BAR_WIDTH: usize = 40;
 #[derive(Debug)]
 pub(super) struct Progress {
     began: Instant,
+    is_shown: bool,
     has_bar: bool,
     printed_at: Mutex<Instant>,
     /// The size of all blocks. `bytes_done` is the size of the finished ones.
@@ -26,12 +27,13 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(bytes: u64) -> Self {
+    pub(super) fn new(bytes: u64, is_shown: bool) -> Self {
         let began = Instant::now();
         let none = AtomicU64::default;
         Self {
             began,
-            has_bar: io::stderr().is_terminal(),
+            is_shown,
+            has_bar: is_shown && io::stderr().is_terminal(),
             printed_at: Mutex::new(began),
             bytes,
             bytes_done: none(),
@@ -44,7 +46,7 @@ impl Progress {
     pub(super) fn add(&self, samples: u64, sent: u64) {
         self.samples.fetch_add(samples, Ordering::Relaxed);
         let mut printed_at = self.printed_at.lock();
-        if printed_at.elapsed() >= if self.has_bar { BAR_INTERVAL } else { INTERVAL } {
+        if self.is_shown && printed_at.elapsed() >= if self.has_bar { BAR_INTERVAL } else { INTERVAL } {
             *printed_at = Instant::now();
             self.print(sent);
         }

@@ -20,7 +20,8 @@ const LISTED_MAX: usize = 1000;
 #[derive(Debug)]
 pub(super) struct Report<'a> {
     plan: &'a Plan,
-    output: Output,
+    /// Without it, nothing is printed.
+    output: Option<Output>,
     /// By the position of the block in the plan.
     pub outcomes: Vec<Outcome>,
     finished: usize,
@@ -28,7 +29,7 @@ pub(super) struct Report<'a> {
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn new(plan: &'a Plan, output: Output) -> Self {
+    pub(super) fn new(plan: &'a Plan, output: Option<Output>) -> Self {
         let outcomes = plan.blocks.iter().map(|_| Outcome::default()).collect();
         Self { plan, output, outcomes, finished: 0, refusals: Vec::new() }
     }
@@ -39,20 +40,20 @@ impl<'a> Report<'a> {
             self.refusals.push(json!({"block": ulid, "series": refusal.series, "reason": refusal.flaw.to_string()}));
         }
         clear_bar();
-        self.output.note(format_args!("refused in {ulid}: {refusal}"))
+        self.note(format_args!("refused in {ulid}: {refusal}"))
     }
 
     pub(super) fn finish_block(&mut self, block: usize, outcome: Outcome) -> io::Result<()> {
         self.finished += 1;
         let ulid = self.ulid(block);
-        self.output.note(format_args!("{}/{} {ulid}: {}", self.finished, self.outcomes.len(), outcome.message))?;
+        self.note(format_args!("{}/{} {ulid}: {}", self.finished, self.outcomes.len(), outcome.message))?;
         self.outcomes[block] = outcome;
         Ok(())
     }
 
     /// Reports that a finished block is no longer complete.
     pub(super) fn revoke(&mut self, block: usize, reason: String) -> io::Result<()> {
-        self.output.note(format_args!("{}: {reason}", self.ulid(block)))?;
+        self.note(format_args!("{}: {reason}", self.ulid(block)))?;
         self.outcomes[block] = Outcome { series: self.outcomes[block].series, ..Outcome::incomplete(reason) };
         Ok(())
     }
@@ -75,7 +76,9 @@ impl<'a> Report<'a> {
             "refused": self.refusals,
             "delete_first": deletions,
         });
-        self.output.result(&result, format_args!("{series}\n{}", progress.summary()))?;
+        if let Some(output) = self.output {
+            output.result(&result, format_args!("{series}\n{}", progress.summary()))?;
+        }
 
         self.warn_of_labels(ledger);
         if ledger.has_yielded_to_cluster {
@@ -94,6 +97,10 @@ impl<'a> Report<'a> {
             ));
         }
         Ok(ExitCode::from(u8::from(failed > 0)))
+    }
+
+    fn note(&self, text: std::fmt::Arguments<'_>) -> io::Result<()> {
+        self.output.map_or(Ok(()), |output| output.note(text))
     }
 
     fn warn_of_labels(&self, ledger: &Ledger) {

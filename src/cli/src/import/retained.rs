@@ -29,7 +29,7 @@ impl Retained<'_> {
     }
 
     /// Returns the times of which some raw samples are kept.
-    fn any_raw(&self) -> Spans {
+    pub(super) fn any_raw(&self) -> Spans {
         since(self.state.kept_from.longest_ms)
     }
 

@@ -70,7 +70,8 @@ impl<'a> Session<'a> {
         destination: Destination,
         other_imports: OtherImports,
     ) -> Self {
-        let progress = Progress::new(plan.blocks.iter().map(|planned| expected_bytes(plan, planned)).sum());
+        let bytes = plan.blocks.iter().map(|planned| expected_bytes(plan, planned)).sum();
+        let progress = Progress::new(bytes, !destination.is_own());
         let ledger = Ledger {
             tails: (!plan.replica_labels.is_empty()).then(BTreeMap::new),
             claims: (plan.label_sets().len() > 1).then(Claims::default),
@@ -84,14 +85,35 @@ impl<'a> Session<'a> {
     /// `unlisted` is the number of blocks that could not even be listed.
     pub(super) async fn run(mut self, unlisted: usize, output: Output) -> anyhow::Result<ExitCode> {
         let plan = self.plan;
-        let mut report = Report::new(plan, output);
+        let mut report = Report::new(plan, Some(output));
+        self.import_slices(&mut report).await.context("run the same command again to resume the import")?;
+
+        for (block, planned) in plan.blocks.iter().enumerate() {
+            let Outcome { is_complete, records, .. } = &report.outcomes[block];
+            if *is_complete
+                && let Some(loss) = self.loss(planned, records).await.context("check the imported blocks")?
+            {
+                report.revoke(block, loss)?;
+            }
+        }
+        Ok(report.finish(unlisted, &self.progress, &self.ledger)?)
+    }
+
+    /// Prints nothing, and returns the outcome of each block.
+    pub(super) async fn run_quietly(mut self) -> anyhow::Result<Vec<Outcome>> {
+        let mut report = Report::new(self.plan, None);
+        self.import_slices(&mut report).await?;
+        Ok(report.outcomes)
+    }
+
+    async fn import_slices(&mut self, report: &mut Report<'_>) -> anyhow::Result<()> {
+        let plan = self.plan;
         let slices = slices(plan);
         for (at, slice) in slices.iter().enumerate() {
             let first = &plan.blocks[slice.blocks[0]];
-            let ulid = &first.block.meta.ulid;
-            let advice = || format!("block {ulid} is not complete; run the same command again to resume the import");
+            let incomplete = || format!("block {} is not complete", first.block.meta.ulid);
             self.progress.begin_block();
-            let states = Box::pin(self.import_slice(slice)).await.with_context(advice)?;
+            let states = Box::pin(self.import_slice(slice)).await.with_context(incomplete)?;
 
             for (block, state) in states {
                 let planned = &plan.blocks[block];
@@ -109,16 +131,7 @@ impl<'a> Session<'a> {
                 tails.remove(&first.labels);
             }
         }
-
-        for (block, planned) in plan.blocks.iter().enumerate() {
-            let Outcome { is_complete, records, .. } = &report.outcomes[block];
-            if *is_complete
-                && let Some(loss) = self.loss(planned, records).await.context("check the imported blocks")?
-            {
-                report.revoke(block, loss)?;
-            }
-        }
-        Ok(report.finish(unlisted, &self.progress, &self.ledger)?)
+        Ok(())
     }
 
     async fn import_slice(&mut self, slice: &Slice) -> Result<States, TransferError> {
@@ -352,8 +365,8 @@ impl<'a> Session<'a> {
             "imported already".to_owned()
         };
         let outcome = match retained.shortfall(planned) {
-            Some(reason) if !is_wanted => Outcome::incomplete(format!("not imported: {reason}")),
-            Some(reason) => Outcome::incomplete(format!("{} samples; {reason}", sent.samples())),
+            Some(reason) if !is_wanted => Outcome::expired(format!("not imported: {reason}")),
+            Some(reason) => Outcome::expired(format!("{} samples; {reason}", sent.samples())),
             None => Outcome::complete(&message, sent.records.into_inner()).with_remark(retained.coarsening(planned)),
         };
         outcome.with_remark(account.remark()).with_series(series).with_fault(account.fault())

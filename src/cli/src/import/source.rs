@@ -126,7 +126,7 @@ fn lacks_meta(name: &str, exists: impl Fn(&str) -> bool) -> Option<String> {
     lacks.then(|| format!("{name}: the block has no readable meta.json: it is damaged, or its upload has not finished"))
 }
 
-fn validated(block: Block) -> Result<Block, String> {
+pub(super) fn validated(block: Block) -> Result<Block, String> {
     let resolution_ms = block.meta.resolution_ms();
     if resolution_ms != 0 && !RESOLUTIONS_MS.contains(&resolution_ms) {
         return Err(format!(

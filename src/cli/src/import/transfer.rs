@@ -92,7 +92,9 @@ impl Transfer<'_> {
         wanted: &Spans,
     ) -> Result<(), TransferError> {
         let resolution_ms = self.planned.resolution_ms();
-        let at_once = BYTES_AT_ONCE / PartSize::at_resolution(resolution_ms).bytes;
+        // The parts of a node's own import are in none of its memory budgets.
+        let at_once =
+            if self.destination.is_own() { 1 } else { BYTES_AT_ONCE / PartSize::at_resolution(resolution_ms).bytes };
         for (layout, pieces) in self.missing(state, kind, wanted)? {
             let mut series = self.source.by_partition(self.series, &self.destination.tenant, &layout)?;
             let sending = pieces.into_iter().map(|(partition, pieces)| {

@@ -143,10 +143,11 @@ pub(crate) async fn notifications(State(app): State<Arc<App>>, authorized: Autho
     let refusal =
         refusal.map(|(text, since_ms)| json!({"text": text, "date": rfc3339_millis(since_ms), "active": true}));
 
+    let old_history = app.node.old_history_note();
     let mut texts = Vec::from_iter(app.flags.alertmanager.is_dry_run.then_some(notices::DRY_RUN));
     if authorized.caller().is_none_or(|caller| caller.is_operator()) {
         texts.extend(notices::remote_write_in_dry_run(&app.flags, &config.loaded.config));
-        texts.extend(app.prometheus_data.as_deref());
+        texts.extend(old_history.as_deref());
     }
     let lasting =
         texts.into_iter().map(|text| json!({"text": text, "date": rfc3339_millis(app.started_ms), "active": true}));

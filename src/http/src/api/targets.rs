@@ -12,9 +12,9 @@ use pharos_model::matcher::all_match;
 use pharos_model::time::rfc3339_millis;
 use pharos_model::{LabelSet, Matcher, Metadata, ReadScope, TenantId, duration, redact};
 use pharos_node::App;
+use pharos_query::view::{Backend, Views};
 use pharos_replica::off_thread;
 use serde::{Serialize, Serializer};
-use pharos_query::view::{Backend, Views};
 use serde_json::{Map, Value, json};
 
 use super::super::error::ApiError;

@@ -112,6 +112,7 @@ async fn serve(
 ) -> Result<(), StartError> {
     let files = ConfigFiles::read(&flags)?;
     let context = ProcessContext {
+        pending_history: pharos_model::Periods::default(),
         host,
         started_ms: clock.now_ms(),
         registry: Registry::new(),

@@ -29,7 +29,7 @@ mod identity;
 pub(crate) use identity::FileIdentity;
 
 mod reader;
-pub(crate) use reader::{DataFile, RowReader};
+pub(crate) use reader::{DataFile, RowReader, Windows};
 
 mod cache;
 pub(crate) use cache::MatchingFiles;

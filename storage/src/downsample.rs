@@ -1,7 +1,8 @@
 //! Downsampled data files, for queries over months and years.
 //!
-//! For each series and window, the last raw sample is kept, as are the samples on both sides of each counter reset. A
-//! reader that treats them as raw data therefore sees the newest sample at the end of each window, and every reset.
+//! For each series and window, the last raw sample is kept, as are the samples on both sides of each counter reset, and
+//! of each change of a state such as `up`. A reader that treats them as raw data therefore sees the newest sample at the
+//! end of each window, and every reset.
 //! Each kept sample also has the count, sum, minimum and maximum of the samples that it represents
 //! ([`Aggregates`](crate::datafile::Aggregates)). A window is `(end - resolution, end]`, like the range of a range
 //! selector. A counter never decreases between two kept samples, so the minimum is also the first value. With the time

@@ -152,6 +152,27 @@ def test_the_retention_chooses_the_resolution_and_a_longer_one_refines_it(group,
     assert "downsampled data without raw samples is not exported" in run(pharos, "store", "export", server.folder / "data", tmp_path / "out").stderr
 
 
+def outages(is_flapping: bool = False) -> list[tuple[int, float]]:
+    """Returns three days of a probe with outages of 3 to 40 minutes, of which some reach into the next hour."""
+    down = {minute for number, length in enumerate([3, 3, 3, 40, 5, 17] * 2) for minute in range(170 + 337 * number, 170 + 337 * number + length)}
+    return [(BEGIN + 7000 + minute * MINUTE, float(minute not in down and not (is_flapping and minute % 7 == 3))) for minute in range(72 * 60)]
+
+
+def check_minutes_down(server, samples):
+    for name, raw in samples.items():
+        down = total(server, f"count_over_time(({name} == 0)[3d:1m])", at(72))
+        assert down == pytest.approx(sum(value == 0 for _, value in raw), rel=0.05), name
+
+
+def test_states_keep_their_durations_in_imported_windows(group, pharos, tmp_path):
+    """The release showed a 0 until the end of its hour, or the mean in its place."""
+    samples = {"rare": outages()[:1440], "up": outages(), "flapping": outages(True)}
+    write_block(tmp_path, samples, (at(0), at(72)), {}, HOUR)
+    server = group.pharos(pharos, ONE_PARTITION, CENTURY).ready()
+    assert imported(pharos, server, tmp_path)[0] == 0
+    check_minutes_down(server, samples)
+
+
 def test_what_is_not_stored_is_named_by_every_run(group, pharos, tmp_path):
     samples = scraped(40)
     spans = [(at(0), at(9)), *((at(first), at(first + 10)) for first in range(10, 40, 10))]

@@ -13,9 +13,11 @@ mod held_pages;
 mod mixed;
 mod open;
 mod start_timestamps;
+mod states;
 mod whole_copy;
 
 pub(crate) use open::{DataFile, IndexOrigin};
+pub(crate) use states::Windows;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -45,6 +47,8 @@ pub(crate) struct RowReader {
     aggregate: Aggregate,
     /// See [`Self::read_for_estimates`].
     for_estimates: bool,
+    /// See [`Self::read_states`].
+    restores_states: Option<Windows>,
     /// Verified pages, by column and page number.
     fetched: [BTreeMap<usize, HeldPage>; SampleColumn::ALL.len()],
     /// The cache to which decompressed pages are offered.
@@ -57,8 +61,10 @@ pub(crate) struct RowReader {
     start_timestamps: Option<RowPage<DeltaBinaryPacked>>,
     aggregates: AggregatePages,
     durations: Option<RowPage<DeltaBinaryPacked>>,
-    /// Set only if a downsampled file is read with all its aggregates.
-    all_aggregates: Option<AllAggregatePages>,
+    /// The pages of [`Self::read_apart`].
+    apart: Option<AllAggregatePages>,
+    /// Whether a downsampled file is read with all its aggregates.
+    reads_whole_copy: bool,
 }
 
 /// The page of a column that contains a row, and the number of the page's first row.
@@ -75,6 +81,7 @@ impl RowReader {
             with_start_timestamps,
             aggregate,
             for_estimates: false,
+            restores_states: None,
             fetched: Default::default(),
             cache: None,
             excerpt: ExcerptUse::None,
@@ -85,7 +92,8 @@ impl RowReader {
             start_timestamps: None,
             aggregates: AggregatePages::default(),
             durations: None,
-            all_aggregates: None,
+            apart: None,
+            reads_whole_copy: false,
         }
     }
 
@@ -96,6 +104,11 @@ impl RowReader {
         if self.aggregate == Aggregate::Last {
             self.aggregate = Aggregate::Ends { tail_secs: 0 };
         }
+    }
+
+    /// Makes a reader for estimates also restore the states that the last value of a window hides.
+    pub(crate) fn read_states(&mut self, windows: Windows) {
+        self.restores_states = Some(windows);
     }
 
     pub(crate) fn file(&self) -> &Arc<DataFile> {
@@ -173,6 +186,7 @@ impl RowReader {
             + self.histograms.as_ref().map_or(0, RowPage::memory_bytes)
             + self.start_timestamps.as_ref().map_or(0, RowPage::memory_bytes)
             + self.aggregates.memory_bytes()
+            + self.apart.iter().flat_map(|all| all.iter()).map(AggregatePages::memory_bytes).sum::<usize>()
             + self.excerpt.memory_bytes()
             + self.durations.as_ref().map_or(0, RowPage::memory_bytes)
     }
@@ -185,6 +199,7 @@ impl RowReader {
         self.histograms = None;
         self.start_timestamps = None;
         self.aggregates = AggregatePages::default();
+        self.apart = None;
         self.durations = None;
     }
 
@@ -242,14 +257,17 @@ impl RowReader {
             }
         }
 
+        let hidden_states = self.hidden_states(row, &kept, floats_before, out)?;
+        let columns = self.columns_of_aggregate(row);
         match self.aggregate {
-            _ if self.aggregate_columns(row).is_empty() => {}
-            _ if self.aggregate_columns(row) == [SampleColumn::Counts] => {
+            _ if columns.is_empty() => {}
+            _ if columns == [SampleColumn::Counts] => {
                 self.read_counts(row, &kept, floats_before, histograms_before, out)?;
             }
             Aggregate::Ends { .. } => self.read_ends(row, &kept, range.start_ms, floats_before, out)?,
             aggregate => self.read_aggregates(row, aggregate, &kept, floats_before, out)?,
         }
+        states::restore(&hidden_states, range.start_ms, floats_before, out);
 
         if layout.start_timestamps && self.with_start_timestamps {
             self.read_start_timestamps(row, &kept, floats_before, histograms_before, out)

@@ -11,6 +11,9 @@ use crate::read::{SampleColumns, histograms};
 const COUNTER_SUFFIXES: [&str; 4] = ["_total", "_count", "_sum", "_bucket"];
 /// A series without a counter suffix is treated as a counter if it decreases at most once per this many windows.
 const WINDOWS_PER_RESET_MIN: usize = 12;
+/// A series is a state if it has at most this many values, and keeps each for this long on average.
+const STATE_VALUES_MAX: usize = 8;
+const STATE_MS_MIN: i64 = 4 * 60_000;
 /// A series without a sample for this long is absent. It is the default lookback delta.
 const ABSENT_AFTER_MS: i64 = 5 * 60_000;
 
@@ -21,23 +24,27 @@ pub(crate) struct Downsampled {
     pub aggregates: Aggregates,
     /// Whether the samples around counter resets are kept.
     is_counter: bool,
+    /// Whether the samples around all changes are kept.
+    is_state: bool,
 }
 
 impl Downsampled {
     /// Wraps a series that another system has downsampled. It is a counter if it has durations.
     pub(crate) fn from_imported(samples: SampleColumns, aggregates: Aggregates) -> Self {
-        Self { is_counter: !aggregates.durations_ms.is_empty(), samples, aggregates }
+        Self { is_counter: !aggregates.durations_ms.is_empty(), is_state: false, samples, aggregates }
     }
 
     /// Downsamples the raw samples of a series into `self`.
     pub(crate) fn take(&mut self, labels: &LabelSet, samples: &SampleColumns, resolution_ms: i64) {
         self.is_counter = is_counter(labels, samples, resolution_ms);
+        self.is_state = is_state(labels, samples);
         self.fill(samples, None, resolution_ms);
     }
 
     /// Downsamples `finer` further into `self`. The resolution of `finer` must divide `resolution_ms`.
     pub(crate) fn take_from(&mut self, finer: &Self, resolution_ms: i64) {
         self.is_counter = finer.is_counter;
+        self.is_state = finer.is_state;
         self.fill(&finer.samples, Some(&finer.aggregates), resolution_ms);
     }
 
@@ -59,7 +66,8 @@ impl Downsampled {
             let value = values[b];
             value < before || before.is_nan() != value.is_nan() || !start_ts.is_empty() && start_ts[a] != start_ts[b]
         };
-        let is_break = |a, b| self.is_counter && is_break(a, b);
+        let is_change = |a: usize, b: usize| values[a].to_bits() != values[b].to_bits();
+        let is_break = |a, b| self.is_counter && is_break(a, b) || self.is_state && is_change(a, b);
         let kept = kept(ts, resolution_ms, |i| is_stale(values[i]), is_break);
 
         let samples = &mut self.samples;
@@ -187,6 +195,32 @@ fn is_counter(labels: &LabelSet, samples: &SampleColumns, resolution_ms: i64) ->
     let falls = || samples.values.windows(2).map(|pair| usize::from(pair[1] < pair[0])).sum::<usize>();
     let span_ms = samples.ts.last().zip(samples.ts.first()).map_or(0, |(last, first)| last - first);
     may_be_counter(labels, falls, (span_ms / resolution_ms) as usize)
+}
+
+/// Returns whether a series alternates between a few values, rarely enough that the times of all changes can be kept.
+fn is_state(labels: &LabelSet, samples: &SampleColumns) -> bool {
+    if has_counter_name(labels.get(METRIC_NAME).unwrap_or_default()) {
+        return false;
+    }
+
+    let mut known = Vec::new();
+    let mut runs = 0;
+    let mut before = None;
+    for bits in samples.values.iter().filter(|value| !is_stale(**value)).map(|value| value.to_bits()) {
+        if before.replace(bits) == Some(bits) {
+            continue;
+        }
+        runs += 1;
+        if !known.contains(&bits) {
+            known.push(bits);
+        }
+        if known.len() > STATE_VALUES_MAX {
+            return false;
+        }
+    }
+
+    let span_ms = samples.ts.last().zip(samples.ts.first()).map_or(0, |(last, first)| last - first);
+    runs * STATE_MS_MIN <= span_ms && 2 * runs <= samples.values.len() as i64
 }
 
 /// Guesses the type of a series from its name, or else from how often it falls in this many windows.

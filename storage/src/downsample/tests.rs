@@ -145,6 +145,20 @@ fn a_gauge_leaves_one_sample_in_a_window_and_a_counter_its_resets_too() {
 }
 
 #[test]
+fn a_state_leaves_both_sides_of_its_changes_unless_it_flaps() {
+    let kept_minutes = |is_up: fn(i64) -> bool| {
+        let ts = (1..=60).map(|minute| minute * 60_000).collect();
+        let values = (1..=60).map(|minute| f64::from(u8::from(is_up(minute)))).collect();
+        let fine = take("up", &SampleColumns { ts, values, ..SampleColumns::default() }, RESOLUTIONS_MS[0]);
+        let mut coarse = Downsampled::default();
+        coarse.take_from(&fine, RESOLUTIONS_MS[1]);
+        Vec::from_iter(coarse.samples.ts.iter().map(|ts| ts / 60_000))
+    };
+    assert_eq!(kept_minutes(|minute| !matches!(minute, 12..=14 | 31..=50)), [1, 11, 12, 14, 15, 30, 31, 50, 51, 60]);
+    assert_eq!(kept_minutes(|minute| minute % 2 == 0), [1, 60]);
+}
+
+#[test]
 fn the_first_sample_after_an_absence_is_kept() {
     let ts = vec![100, 200, 300, 200_100, 200_200, 900_100, 900_200, 900_300];
     let samples = SampleColumns { values: vec![1.0; ts.len()], ts, ..SampleColumns::default() };

@@ -5,6 +5,7 @@ use super::super::page::values::{ByteStreamSplit, DeltaBinaryPacked, Plain};
 use super::super::schema::SampleColumn;
 use super::decoded::{List, RowPage};
 use super::mixed::ListCursor;
+use super::states::STATE_COLUMNS;
 use super::{RowReader, WantedSamples};
 use crate::read::{Aggregate, SampleColumns};
 use crate::start_timestamps;
@@ -44,13 +45,23 @@ impl RowReader {
             Aggregate::Sum => 1,
             Aggregate::Min => 2,
             Aggregate::Max => 3,
+            Aggregate::Ends { .. } if self.restores_states.is_some() => 6,
             Aggregate::Ends { .. } => 4 + i64::from(self.for_estimates),
         }
     }
 
-    /// Returns the aggregate columns to read for a row. A row with histograms needs at most the counts, because it
-    /// retains all of its floats.
+    /// Returns the aggregate columns to read for a row.
     pub(super) fn aggregate_columns(&self, row: u32) -> &'static [SampleColumn] {
+        let own = self.columns_of_aggregate(row);
+        match self.windows_with_states(row) {
+            None => own,
+            Some(_) if own.contains(&SampleColumn::Durations) => &STATE_COLUMNS,
+            Some(_) => &STATE_COLUMNS[..STATE_COLUMNS.len() - 1],
+        }
+    }
+
+    /// A row with histograms needs at most the counts, because it retains all of its floats.
+    pub(super) fn columns_of_aggregate(&self, row: u32) -> &'static [SampleColumn] {
         use SampleColumn as C;
         let index = self.file.index();
         let layout = index.row_layout(row);
@@ -89,6 +100,25 @@ impl RowReader {
         start_timestamps::append(&mut out.left_out, floats, &of_floats);
         start_timestamps::append(&mut out.histogram_left_out, histograms, &of_histograms);
         Ok(())
+    }
+
+    /// Returns an aggregate of the floats of a row, whichever the reader is for.
+    pub(super) fn read_apart(
+        &mut self,
+        row: u32,
+        aggregate: Aggregate,
+        kept: &WantedSamples,
+        values: &[f64],
+    ) -> Result<SampleColumns, String> {
+        let slot = position_of(aggregate).expect("there are columns to read");
+        let swap =
+            |reader: &mut Self| std::mem::swap(&mut reader.apart.get_or_insert_default()[slot], &mut reader.aggregates);
+
+        let mut floats = SampleColumns { values: values.to_vec(), ..SampleColumns::default() };
+        swap(self);
+        let read = self.read_aggregates(row, aggregate, kept, 0, &mut floats);
+        swap(self);
+        read.map(|()| floats)
     }
 
     /// Replaces each float of a row with its aggregate. The floats of the row begin at offset `floats` in `out`.

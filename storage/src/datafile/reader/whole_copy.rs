@@ -15,7 +15,7 @@ pub(super) type AllAggregatePages = Box<[AggregatePages; AGGREGATES.len()]>;
 
 impl RowReader {
     pub(crate) fn with_all_aggregates(file: Arc<DataFile>) -> Self {
-        Self { all_aggregates: Some(Box::default()), ..Self::new(file, true, Aggregate::Last) }
+        Self { reads_whole_copy: true, ..Self::new(file, true, Aggregate::Last) }
     }
 
     /// Returns the aggregate columns of a row if this reader reads all aggregates, and no columns otherwise.
@@ -24,7 +24,7 @@ impl RowReader {
             let durations = self.file.index().row_layout(row).tail_secs.map(|_| SampleColumn::Durations);
             std::iter::once(SampleColumn::Counts).chain(AGGREGATES.into_iter().flatten()).chain(durations)
         };
-        self.all_aggregates.is_some().then(all).into_iter().flatten()
+        self.reads_whole_copy.then(all).into_iter().flatten()
     }
 
     /// Reads all samples and aggregates of a row. The pages of the row must have been fetched. This is CPU-bound.
@@ -45,24 +45,17 @@ impl RowReader {
             None => (Vec::new(), 0),
         };
 
-        let mut of = |slot: usize, aggregate| {
-            let mut floats = SampleColumns { values: samples.values.clone(), ..SampleColumns::default() };
+        let mut of = |aggregate| {
             // A row with histograms retains all of its floats, so each float is its own aggregate.
-            if samples.histogram_ts.is_empty() {
-                let swap = |reader: &mut Self| {
-                    let all = reader.all_aggregates.as_mut().expect("it reads a whole copy");
-                    std::mem::swap(&mut all[slot], &mut reader.aggregates);
-                };
-                swap(self);
-                self.read_aggregates(row, aggregate, &all, 0, &mut floats)?;
-                swap(self);
+            if !samples.histogram_ts.is_empty() {
+                return Ok(samples.values.clone());
             }
-            Ok::<_, String>(floats.values)
+            self.read_apart(row, aggregate, &all, &samples.values).map(|floats| floats.values)
         };
 
-        let sums = of(0, Aggregate::Sum)?;
-        let mins = of(1, Aggregate::Min)?;
-        let maxs = of(2, Aggregate::Max)?;
+        let sums = of(Aggregate::Sum)?;
+        let mins = of(Aggregate::Min)?;
+        let maxs = of(Aggregate::Max)?;
         Ok(Aggregates { counts, sums, mins, maxs, histogram_counts, durations_ms, tail_secs })
     }
 

@@ -12,11 +12,11 @@ use pharos_model::TimeRange;
 
 use self::read_condensed::Condenser;
 use super::{MergedReader, PartitionReader};
-use crate::datafile::{FileCache, PageCache, RowReader};
+use crate::datafile::{FileCache, PageCache, RowReader, Windows};
 use crate::head::HeadSelection;
 use crate::manifest::LostSamples;
 use crate::object::Bucket;
-use crate::read::{CancelCheck, Downsampling, Estimate, Projection, ReadError, SelectRequest};
+use crate::read::{Aggregate, CancelCheck, Downsampling, Estimate, Projection, ReadError, SelectRequest};
 use crate::select::batch::HeadSeries;
 use crate::select::files::{OpenedFiles, SelectedFile, record_unreadable};
 use crate::select::rows::rows_of;
@@ -316,8 +316,14 @@ impl Selection {
 fn reader_of(selected: &SelectedFile, rows: &[u32], request: &SelectRequest, cache: &FileCache) -> RowReader {
     let SelectRequest { range, start_timestamps, downsampling, .. } = *request;
     let mut reader = RowReader::new(Arc::clone(&selected.file), start_timestamps, selected.aggregate(downsampling));
-    if downsampling.is_some_and(|downsampling| downsampling.for_estimates) {
+    if let Some(downsampling) = downsampling.filter(|downsampling| downsampling.for_estimates) {
         reader.read_for_estimates();
+        if downsampling.aggregate == Aggregate::Last && selected.is_copy() {
+            reader.read_states(Windows {
+                resolution_ms: selected.resolution_ms,
+                are_imported: selected.has_imported_windows,
+            });
+        }
     }
     if let Some(cache) = cache.pages().filter(|_| range.end_ms.saturating_sub(range.start_ms) > EXCERPT_RANGE_MS_MIN) {
         reader.use_excerpt(cache, rows, range);

@@ -4,7 +4,7 @@ import json
 import math
 
 import pytest
-from samples import ADMIN, CENTURY, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, QUICK_SEALS, metric, output, reload, run, series, total, url, write
+from samples import ADMIN, CENTURY, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, QUICK_SEALS, metric, now, output, reload, run, series, total, url, write
 from servers import eventually
 from test_import import BEGIN, hour, imported, retention, retention_since
 from thanos_blocks import increase, write_block
@@ -171,6 +171,19 @@ def test_states_keep_their_durations_in_imported_windows(group, pharos, tmp_path
     server = group.pharos(pharos, ONE_PARTITION, CENTURY).ready()
     assert imported(pharos, server, tmp_path)[0] == 0
     check_minutes_down(server, samples)
+
+
+def test_raw_blocks_are_imported_into_a_history_that_is_kept_only_hourly(group, pharos, tmp_path):
+    """The release refused them."""
+    samples = {"up": outages(), "flapping": outages(True), "status": [(time, 200 * value) for time, value in outages()]}
+    write_block(tmp_path, samples, (at(0), at(72)), {})
+    server = group.pharos(pharos, ONE_PARTITION, *FLAGS, HOURLY_FOR_A_CENTURY, config=retention("5d")).ready()
+    write(server, series("newest", [now()]))
+    for _ in range(2):
+        assert "keeps only a lower resolution" in output(pharos, "import", tmp_path, f"--url={url(server)}")
+        eventually("the raw samples have expired", lambda: not server.data("/api/v1/query", query="up[3d]", time=hour(72))["result"], 60)
+        assert total(server, "count_over_time(up[3d])", at(72)) == 72 * 60
+        check_minutes_down(server, samples)
 
 
 def test_what_is_not_stored_is_named_by_every_run(group, pharos, tmp_path):

@@ -96,7 +96,7 @@ def test_rules_wait_for_the_history_and_the_import_survives_restarts(group, phar
         return {alert["labels"]["alertname"]: alert for request in pager.requests for alert in json.loads(request.body)["alerts"]}
 
     def summaries() -> str:
-        return " ".join(alert["annotations"].get("summary", "") for alert in alerts.get(server, "alerts"))
+        return " ".join(alert["annotations"].get("summary", "") for alert in alerts.get(server, "/api/v2/alerts"))
 
     eventually("the dead target and the waiting rules page", lambda: paged().keys() >= {"Down", "PharosRulesWaitForHistory"}, 30)
     eventually("the alert names the rules", lambda: ": NoBackup, NoRequests, requests:increase1d." in summaries(), 30)

@@ -62,6 +62,9 @@ pub struct KeptFrom {
     /// The time for each of [`RESOLUTIONS_MS`].
     #[serde(default, rename = "keep_downsampled_from_ms")]
     pub downsampled_ms: [Option<TimestampMs>; RESOLUTIONS_MS.len()],
+    /// Whether raw samples stay until they are downsampled, however old they are.
+    #[serde(default)]
+    pub downsamples: bool,
 }
 
 impl ImportState {
@@ -183,6 +186,7 @@ impl Admin {
             longest_ms: from_ms(rules.longest_ms()),
             default_ms: from_ms(rules.default_ms),
             downsampled_ms: policy.downsampled_ms().map(downsampled),
+            downsamples: policy.needs_downsampling(),
         })
     }
 

@@ -150,7 +150,8 @@ impl Takeover {
         let bytes = plan.blocks.iter().map(|planned| planned.block.bytes).sum();
 
         let state = self.destination(folder).state(ANY_BLOCK, bytes).await?;
-        let kept = Retained { plan: &plan, state: &state }.any_raw().within(&span.into());
+        let retained = Retained { plan: &plan, state: &state };
+        let kept = plan.blocks.iter().fold(Spans::default(), |kept, planned| kept.with(&retained.wanted(planned, &[])));
         if kept.is_empty() {
             return Ok(kept);
         }

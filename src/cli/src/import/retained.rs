@@ -29,17 +29,22 @@ impl Retained<'_> {
     }
 
     /// Returns the times of which some raw samples are kept.
-    pub(super) fn any_raw(&self) -> Spans {
+    fn any_raw(&self) -> Spans {
         since(self.state.kept_from.longest_ms)
+    }
+
+    /// Returns the times of which the cluster downsamples raw samples, and then keeps only the result.
+    pub(super) fn only_downsampled(&self) -> Spans {
+        let kept = RESOLUTIONS_MS.iter().filter(|_| self.state.kept_from.downsamples);
+        kept.fold(Spans::default(), |times, resolution_ms| times.with(&self.at(*resolution_ms))).without(&self.at(0))
     }
 
     /// Returns the selected times that a block can be stored for, and that are not left to a coarser block.
     pub(super) fn supplied_by(&self, planned: &PlannedBlock) -> Spans {
-        let mut kept = self.at(planned.resolution_ms());
-        if !planned.is_raw() {
-            // Thanos makes hourly blocks only of long ones, so a 5-minute block may have to supply hourly data.
-            kept = kept.with(&self.at(ProgressKind::Hourly.resolution_ms()).without(&self.in_coarser(planned)));
-        }
+        // Thanos makes hourly blocks only of long ones, so a 5-minute block may have to supply hourly data.
+        let coarser =
+            if planned.is_raw() { self.only_downsampled() } else { self.at(ProgressKind::Hourly.resolution_ms()) };
+        let kept = self.at(planned.resolution_ms()).with(&coarser.without(&self.in_coarser(planned)));
         kept.within(&planned.selected.into())
     }
 
@@ -47,7 +52,7 @@ impl Retained<'_> {
     /// finer blocks of its replica leave open, other than the `unreadable` ones.
     pub(super) fn wanted(&self, planned: &PlannedBlock, unreadable: &[&PlannedBlock]) -> Spans {
         if planned.is_raw() {
-            return self.any_raw().within(&planned.selected.into());
+            return self.any_raw().within(&planned.selected.into()).with(&self.supplied_by(planned));
         }
         let supplied = self.supplied_by(planned);
         let mut finer = self.plan.finer(planned);

@@ -375,11 +375,15 @@ impl<'a> Session<'a> {
     /// Returns why an imported block is no longer complete. Under a size limit, later blocks displace earlier ones.
     async fn loss(&self, planned: &PlannedBlock, records: &Records) -> Result<Option<String>, ClientError> {
         let state = self.destination.state(&planned.block.meta.ulid, 0).await?;
-        if !records.is_subset(&Recorded::new(planned, &state).records(&planned.span().into())) {
+        let retained = Retained { plan: self.plan, state: &state };
+        // The progress of raw samples ends with them, also if their downsampled files remain.
+        let replaced = if planned.is_raw() { retained.only_downsampled() } else { Spans::default() };
+        let left = Recorded::new(planned, &state).records(&planned.span().into());
+        if records.difference(&left).any(|(_, span)| replaced.within(&Spans::from(*span)).is_empty()) {
             let advice = format!("check the retention, which is {}, and import again", state.retention);
             return Ok(Some(format!("samples of its time were deleted during the import: {advice}")));
         }
-        Ok(Retained { plan: self.plan, state: &state }.shortfall(planned))
+        Ok(retained.shortfall(planned))
     }
 }
 

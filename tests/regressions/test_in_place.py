@@ -50,17 +50,17 @@ def signed(number: int) -> bytes:
     return varint(number << 1 ^ number >> 63)
 
 
-def write_segment(path: Path, *records: bytes) -> None:
-    """Compresses the records with Snappy, and divides them among pages."""
+def write_segment(path: Path, *records: bytes, is_zstd: bool = False) -> None:
+    """Compresses the records, and divides them among pages."""
     segment = b""
     for record in records:
-        rest = bytes(cramjam.snappy.compress_raw(record))
+        rest = bytes(cramjam.zstd.compress(record) if is_zstd else cramjam.snappy.compress_raw(record))
         is_first = True
         while rest:
             room = PAGE_BYTES - len(segment) % PAGE_BYTES - 7
             part, rest = rest[:room], rest[room:]
             kind = [[4, 3], [1, 2]][is_first][bool(rest)]
-            segment += struct.pack(">BH", kind | 8, len(part)) + checked(part)[-4:] + part
+            segment += struct.pack(">BH", kind | (16 if is_zstd else 8), len(part)) + checked(part)[-4:] + part
             is_first = False
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(segment)
@@ -141,6 +141,19 @@ def test_the_hours_in_the_wal_of_a_real_prometheus_are_imported(group, pharos, f
     assert "chunks_head wal wbl" in await_import(server)
     assert query(server, '{job="j"}[1h]', times[-1]) == expected
     assert len(expected) == 102 and not status(server)["problems"]
+
+
+def test_zstd_and_records_with_start_timestamps_are_read(group, pharos, tmp_path):
+    """The Prometheus of the other test is too old for both."""
+    first = now() - HOUR
+    starts = [b"\x00", b"\x01", b"\x02" + signed(5)]
+    record = b"\x0b" + signed(7) + signed(first) + signed(first - HOUR) + struct.pack(">d", 0)
+    record += b"".join(signed(0) + signed(at * MINUTE) + marker + struct.pack(">d", at) for at, marker in enumerate(starts, 1))
+    write_segment(tmp_path / "wal/00000000", series_record(7, "load"), record, is_zstd=True)
+
+    server = start(group, pharos, tmp_path)
+    await_import(server)
+    assert query(server, "load[2h]")[0]["values"] == [[(first + at * MINUTE) / 1000, str(at)] for at in range(4)]
 
 
 def test_damage_is_a_recorded_gap_and_costs_nothing_else(group, pharos, tmp_path):

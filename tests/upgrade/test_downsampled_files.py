@@ -4,9 +4,13 @@ import os
 
 from conftest import group, pharos  # noqa: F401
 from old_history import await_resolutions, graph, send, start_pharos, start_prometheus, steady
+from samples import ONE_PARTITION, output, query, series, url, write
 from servers import eventually
 from test_estimates import ESTIMATES, HOURS, TARGETS, UNALIGNED, Pair, floats
+from test_import import retention
+from test_import_downsampled import FLAGS, HOURLY_FOR_A_CENTURY, at, check_minutes_down, outages
 from test_import_progress import upgrade
+from thanos_blocks import write_block
 
 
 def test_files_that_a_release_has_downsampled_give_estimates(group, pharos):  # noqa: F811
@@ -25,3 +29,16 @@ def test_files_that_a_release_has_downsampled_give_estimates(group, pharos):  # 
         pair.assert_near(f"sum_over_time(up[{length}])", rel=1e-12)
         pair.assert_near(f"count_over_time(native[{length}])", rel=1e-12)
     pair.assert_near("histogram_count(rate(native[150m]))", rel=0.02)
+
+
+def test_states_keep_their_durations_in_the_files_of_a_release(group, pharos, tmp_path):  # noqa: F811
+    released = os.environ["PHAROS_RELEASED"]
+    samples = {"up": outages(), "flapping": outages(True)}
+    write_block(tmp_path, samples, (at(0), at(72)), {})
+    server = group.pharos(released, ONE_PARTITION, *FLAGS, HOURLY_FOR_A_CENTURY, config=retention("100h")).ready()
+    output(released, "import", tmp_path, f"--url={url(server)}")
+    write(server, series("newest", [at(300)]))
+    eventually("the raw samples have expired", lambda: not query(server, "up[3d]", at(72)), 60)
+
+    upgrade(server, pharos)
+    check_minutes_down(server, samples)

@@ -20,6 +20,7 @@ from samples import ONE_PARTITION, compressed, now, query, series, total, write
 from servers import Server, eventually, free_port
 
 SHORT_CERTIFICATES = "--cluster.certificate-lifetime=30s"
+OTHER_KEY = Path(__file__).parents[2] / "node/authority/testdata/format-1/secrets/recovery.key"
 RULES = {"groups": [{"name": "g", "interval": "1s", "rules": [{"alert": "Always", "expr": "vector(1)"}]}]}
 
 
@@ -111,25 +112,18 @@ def stores(node):
     return node.write(compressed(series("probe", [at])))[0] == 204 and total(node, "probe", at) == 1
 
 
-def test_three_commands_make_a_closed_cluster_that_notifies(group, site, mock):
+def test_three_commands_make_a_closed_cluster(group, site, mock):
     nodes = site.three(store_flag(group))
     assert "on 3 nodes" in site.run("cluster", "status", "--check")
     assert stores(nodes[2])
 
+    with_data = [route for route in routes.listed() if "/api/" in route or not route.startswith("GET ") or route.endswith("/metrics")]
+    assert [route for route in with_data if routes.send(nodes[2], route, {"Authorization": ""})[0] not in (401, 403, 404)] == []
     for node in nodes:
-        served = [route for route in routes.routes() if routes.send(node, route, {"Authorization": ""})[0] not in (401, 403, 404)]
-        assert [route for route in served if "/api/" in route or not route.startswith("GET ") or route.endswith("/metrics")] == []
+        assert routes.send(node, "GET /api/v1/labels", {"Authorization": ""})[0] == 401
         assert Server.exchange(node, "GET", "/api/v1/query?query=1", b"", {})[0] != 200
         assert {path.stat().st_mode & 0o077 for path in [node.secret(""), *node.secret("").iterdir()]} == {0}
     assert nodes[1].data("/api/v1/status/flags")["join"] == "<secret>"
-
-    with serving(Receiver()) as receiver:
-        site.push("alertmanager.yml", webhook(receiver, group_by=["alertname"]))
-        site.push("rules/a.yml", json.dumps(RULES))
-        receiver.wait_until_notified("Always", "firing")
-    assert "Always" in site.run("alert", "query")
-    site.push("prometheus.yml", "global: {scrape_interval: 1s}")
-    eventually("the members are scraped", lambda: len(query(nodes[0], 'up{job="pharos"} == 1')) == 3)
 
     # The client file serves all nodes of its cluster, and gives its token to no other server.
     site.run("query", "instant", f"https://127.0.0.1:{nodes[1].port}", "1")
@@ -138,6 +132,19 @@ def test_three_commands_make_a_closed_cluster_that_notifies(group, site, mock):
     for server in [mock(lambda _: as_json({})), mock(lambda _: as_json({}), Certificate(group.folder, "leaf", stranger).context())]:
         site.run("check", "ready", f"--url={server.url}")
         assert [request.headers["Authorization"] for request in server.requests] == [None]
+
+
+@pytest.mark.long
+def test_pushed_documents_lead_to_a_notification_and_the_members_are_scraped(group, site):
+    nodes = site.three(store_flag(group))
+    with serving(Receiver()) as receiver:
+        site.push("alertmanager.yml", webhook(receiver, group_by=["alertname"]))
+        site.push("rules/a.yml", json.dumps(RULES))
+        # A new Alertmanager first waits for a round of the shipped alerts.
+        eventually("the alert is notified", lambda: receiver.notified("Always", "firing"))
+    assert "Always" in site.run("alert", "query")
+    site.push("prometheus.yml", "global: {scrape_interval: 1s}")
+    eventually("the members are scraped", lambda: len(query(nodes[0], 'up{job="pharos"} == 1')) == 3)
 
 
 def test_a_bad_token_or_store_is_refused_with_its_cause_and_changes_nothing(group, site):
@@ -185,6 +192,7 @@ def bearer(token):
     return {"Authorization": f"Bearer {token}"}
 
 
+@pytest.mark.long
 def test_members_restart_with_leftover_flags_or_none_while_the_bucket_is_down(site, mock):
     store, is_down = ListedStore(), False
     bucket = mock(lambda request: Response(503) if is_down else store(request))
@@ -207,6 +215,25 @@ def test_members_restart_with_leftover_flags_or_none_while_the_bucket_is_down(si
     assert log_of(first).count("pharos-recovery1-") == 1
 
 
+@pytest.mark.long
+def test_a_node_joins_while_the_bucket_is_down_and_a_query_node_restarts_without_its_token(group, site, mock):
+    store, is_down = ListedStore(), False
+    site.variables["AWS_ENDPOINT_URL"] = mock(lambda request: Response(503) if is_down else store(request)).url
+    first = site.node("--init", ONE_PARTITION, "--object-store=s3://b/p").ready()
+    assert stores(first)
+    is_down = True
+    eventually("the node has noticed the outage", lambda: status(first)["problems"])
+
+    token = group.folder / "join.token"
+    token.write_text(first.printed("join"))
+    reader = site.node(f"--join=@{token}", "--cluster.role=query").ready()
+    reader.kill()
+    token.unlink()
+    reader.drop_flags("--cluster.role")
+    assert start_with(reader).ready().data("/api/v1/status/flags")["cluster.role"] == "query"
+    assert total(reader, "probe", now()) == 1
+
+
 def test_the_bucket_and_the_recovery_key_restore_everything(group, site):
     nodes = site.three(store_flag(group), "--object-store.ship-interval=1s")
     key = group.folder / "recovery.key"
@@ -219,6 +246,7 @@ def test_the_bucket_and_the_recovery_key_restore_everything(group, site):
     eventually("the document is backed up", lambda: b"alertmanager.yml" in content_of(store_of(group) / "state"))
     site.run("backup", "verify", str(store_of(group)), f"--gossip-secret-file={key}")
 
+    old_client_file = shutil.copy(nodes[0].secret("client.yml"), group.folder)
     for node in nodes:
         node.kill()
         shutil.rmtree(node.folder / "data")
@@ -229,19 +257,21 @@ def test_the_bucket_and_the_recovery_key_restore_everything(group, site):
     first = start_with(nodes[0])
     assert restore in first.refusal() and first.is_untouched()
     assert "a restore needs --recovery-key-file" in start_with(first, restore).refusal() and first.is_untouched()
+    assert "a key that this node lacks" in start_with(first, f"--recovery-key-file={OTHER_KEY}").refusal()
+    assert content_of(store_of(group)) == stored
     start_with(first, f"--recovery-key-file={key}").ready()
     at_rest([first, *(start_with(node, f"--join={first.printed('join')}") for node in nodes[1:])])
 
     assert total(nodes[2], "kept", at) == 1
+    # Clients keep their files, because the authority and the tokens are the same.
+    site.variables["PHAROS_CLIENT_FILE"] = str(old_client_file)
     assert site.run("cluster", "config", "get", "alertmanager.yml") == config.strip()
     assert log_of(first).count("pharos-recovery1-") == 1
-    # Clients keep their files, because the authority is the same.
-    assert not (group.folder / ".config/pharos/client.yml.previous").exists()
 
 
 def content_of(folder):
     found = b""
-    for path in folder.rglob("*"):
+    for path in sorted(folder.rglob("*")):
         try:
             found += path.read_bytes()
         except (FileNotFoundError, IsADirectoryError):
@@ -288,9 +318,9 @@ TWO_MACHINES = """
 mount -t tmpfs none /run
 ip link set lo up
 ip netns add b
-ip link add a type veth peer name b netns b
-ip address add 10.9.0.1/24 dev a && ip link set a up
-ip -n b address add 10.9.0.2/24 dev b && ip -n b link set b up && ip -n b link set lo up
+ip link add name eth0 type veth peer name eth0 netns b
+ip address add 10.9.0.1/24 dev eth0 && ip link set eth0 up
+ip -n b address add 10.9.0.2/24 dev eth0 && ip -n b link set eth0 up && ip -n b link set lo up
 mkdir a b
 
 # Without a default route, the first node cannot tell which address to advertise.

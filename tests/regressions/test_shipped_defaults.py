@@ -16,7 +16,7 @@ PUSHES = {"POST /api/v1/write", "POST /api/v1/push", "POST /otlp/v1/metrics", "P
 IMPORTS = {"POST /api/v1/import", "POST /api/v1/rules/backfills"}
 UPKEEP = r"GET /debug/pprof/.*|GET /compactor/delete_tenant_status|.*/api/v1/(rules/backfills/\{id\}|status/active_queries/cancel|sources/forget|cluster/stop_lease)"
 # The routes that read although their method is POST. A page cannot see their responses.
-READS = r"POST .*/api/v1/(query|query_range|query_exemplars|explain|format_query|parse_query|parse_matchers|labels|series|read|sql|status/retention|import/stored|parse_matchers)"
+READS = r"POST .*/api/v1/(query|query_range|query_exemplars|explain|format_query|parse_query|parse_matchers|labels|series|read|sql|status/retention|import/stored)"
 MEMBER = ["--cluster.name=a", "--cluster.listen-address=127.0.0.1:9095", "--cluster.initial-nodes=127.0.0.1:9095", "--object-store=file://{folder}/store"]
 
 

@@ -66,7 +66,7 @@ const CHECKS = {
     assert.deepEqual((await usageOf("shop_requests")).readers, []);
   }],
   "usage advises nothing after a moment of observation": ["usage", async (page) => {
-    await shows(page, "observed for less than a day");
+    await shows(page, /were observed[^]*shop_requests/);
     assert.doesNotMatch(await page.innerText("main"), /usage suggest/);
     await photograph(page, "usage");
   }],

@@ -49,7 +49,7 @@ export function LabelDetails({ label, value }: { label: string; value: string })
       </table>
       {names.values > METRICS && <p class="soft">These are the {METRICS} largest.</p>}
       {saved.error && <Note kind="warning">The savings cannot be computed: {saved.error}</Note>}
-      {!value && <p class="soft">The last column counts the current series that would be saved if their source no longer set the label.</p>}
+      {!value && <p class="soft">“Fewer without the label” counts the current series that would be saved if their source no longer set the label.</p>}
       <Note kind="info">To stop storing up to {count(names.series)} series, add this rule to <a href="docs?page=usage">drop.yml</a>. `pharos usage preview` shows what it would break.
         <pre>{`drop:\n  - {tenant: ${JSON.stringify(tenantsOf(tenant())[0])}, match: '${selectorOf([matcher]).replaceAll("'", "''")}'}`}</pre>
       </Note>

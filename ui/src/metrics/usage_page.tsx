@@ -55,7 +55,6 @@ function Summary({ report: { fromMs, toMs, series, unusedSeries, problems, selec
       <div><dt>Unused series</dt><dd>{isObserved ? `${count(unusedSeries)} (${Math.round((100 * unusedSeries) / (series || 1))}%)` : "?"}</dd></div>
       <div><dt>Reads observed for</dt><dd>{isObserved ? formatElapsed((toMs - fromMs) / 1000) : "no time"}</dd></div>
     </dl>
-    {isObserved && !isConclusive && <Note kind="warning">Reads have been observed for less than a day, so a metric that looks unused may still be needed.</Note>}
     {isConclusive && unusedSeries > 0 && <Note kind="info">To <a href="docs?page=usage">drop unused metrics</a>, start with <code class="nowrap">pharos usage suggest</code>.</Note>}
     {selectors.slice(0, SELECTORS).map(({ selector, metrics }) => <p key={selector} class="soft"><code>{selector}</code> counts as a read of {many(metrics, "metric")}.</p>)}
     {droppedSelectors.map((selector) => <p key={selector} class="soft">drop.yml drops <code>{selector}</code>.</p>)}
@@ -102,7 +101,7 @@ function Metrics({ report }: { report: Report }) {
 
 function Row({ metric: { name, series, memoryBytes, storedBytes, state, lastReadMs, readers } }: { metric: MetricUsage }) {
   return <tr>
-    <td><a class="mono expression" href={`explore?${new URLSearchParams({ metric: name })}`}>{name}</a></td>
+    <td><a class="mono" href={`explore?${new URLSearchParams({ metric: name })}`}>{name}</a></td>
     <td class="value" data-head="Series">{count(series)}</td>
     <td class="value" data-head="Memory">{memoryBytes === null ? "–" : bytes(memoryBytes, 2)}</td>
     <td class="value" data-head="Stored in 24h">{storedBytes === null ? "–" : bytes(storedBytes, 2)}</td>

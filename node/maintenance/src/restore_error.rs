@@ -31,8 +31,8 @@ pub enum RestoreError {
     Partitions { given: u16, possible: String },
     #[error(
         "the backup of {document} is encrypted with a key that this node lacks: pass the old cluster's \
-         --object-store.state-key-file, or if it had none, its --cluster.gossip-secret-file. If that is lost, pass an \
-         empty --object-store.state-key-file to restore without the encrypted documents"
+         --object-store.state-key-file, or if it had none, its --recovery-key-file or --cluster.gossip-secret-file. If \
+         that is lost, pass an empty --object-store.state-key-file to restore without the encrypted documents"
     )]
     MissingKey { document: String },
     #[error("--object-store.state-key-file={path}: {reason}")]

@@ -69,7 +69,6 @@ async function answer(path, parameters, hasAlerts) {
   if (path.endsWith("query_range") && hasAlerts) return { resultType: "matrix", result: [] };
   if (path.endsWith("status/notifications")) return { configured: hasAlerts, groups: hasAlerts ? alertGroups : [] };
   if (path.endsWith("label/__name__/values")) return names;
-  if (path.endsWith("status/cluster")) return { cluster: null, nodes: [] };
   if (path.endsWith("metadata")) return metadata;
   if (path.endsWith("query_range")) return { resultType: "matrix", result: series(Number(parameters.get("start")), Number(parameters.get("step"))) };
   return [];
@@ -84,6 +83,7 @@ const server = createServer(async (request, response) => {
     const type = { js: "text/javascript", css: "text/css", html: "text/html", svg: "image/svg+xml" }[file.split(".").pop()];
     return response.writeHead(200, { "content-type": type }).end(text);
   }
+  if (path.endsWith("status/cluster")) return response.writeHead(403).end();
   if (path === "/api/v2/alerts") return response.end(JSON.stringify(alerts));
   if (path.endsWith("cardinality/label_values")) return response.end(JSON.stringify({ labels: labelCounts }));
   let body = "";
@@ -96,6 +96,8 @@ const node = `http://127.0.0.1:${server.address().port}`;
 
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox"] });
 const page = await browser.newPage({ viewport: { width: 1400, height: 900 } });
+// The limits apply to processor time, so a busy machine may take longer.
+page.setDefaultTimeout(120_000);
 page.on("pageerror", (error) => console.error(error.stack));
 const median = (values) => values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)];
 
@@ -235,10 +237,10 @@ async function lists() {
   return figures;
 }
 
+const opened = await lists();
 const typed = await completion();
 const drawn = await graph();
 const listed = await alertList();
-const opened = await lists();
 console.log(`completion among ${METRICS} metrics: median ${median(typed).toFixed(0)} ms, longest ${Math.max(...typed).toFixed(0)} ms`);
 for (const [title, figures] of [[`a graph of ${SERIES} series with ${POINTS} points`, drawn], [`${ALERTS} alerts`, listed], ["opening each list", opened]]) {
   console.log(`${title}:`);

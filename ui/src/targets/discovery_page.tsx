@@ -6,6 +6,7 @@ import { parseFilter } from "../lib/filter";
 import { atLeast, many } from "../lib/numbers";
 import type { Labels } from "../lib/series";
 import { useSetting } from "../lib/setting";
+import { Fold } from "../parts/fold";
 import { useFirst } from "../parts/more";
 import { Empty, Note, Unknown, Warnings } from "../parts/notes";
 import { Filter, PageHead, Toggle } from "../parts/page";
@@ -30,7 +31,8 @@ interface Job {
   dropped: number;
 }
 
-const ROWS = 50;
+const JOBS = 20;
+const ROWS = 20;
 /** Jobs with more targets than this start collapsed. */
 const OPEN_MAX = 10;
 const EVERY_MS = 10_000;
@@ -58,6 +60,7 @@ export function DiscoveryPage() {
     ...job, found: job.found.filter((one) => (!dropped || !one.labels) && wanted.accepts({ ...one.discovered, ...one.labels }, job.name, JSON.stringify(one.discovered))),
   }));
   const shown = jobs?.filter((job) => job.found.length || (isComplete && !filter && !dropped));
+  const [first, more] = useFirst(shown ?? [], JOBS);
   return <>
     <PageHead title="Discovery" polled={polled}>
       <Toggle label="dropped only" isOn={dropped === "1"} onChange={(isOn) => setDropped(isOn ? "1" : "")} />
@@ -65,7 +68,8 @@ export function DiscoveryPage() {
     </PageHead>
     <Warnings warnings={polled.data?.warnings} />
     {wanted.error && <Note kind="warning">{wanted.error}</Note>}
-    {shown?.map((job) => <JobCard key={job.name} job={job} isComplete={isComplete} isWanted={filter !== "" || dropped !== ""} />)}
+    {first.map((job) => <JobCard key={job.name} job={job} isComplete={isComplete} isWanted={filter !== "" || dropped !== ""} />)}
+    {more}
     {shown?.length === 0 && !isComplete && <Unknown what="targets" />}
     {shown?.length === 0 && isComplete && <Empty title={jobs?.length ? "No matching targets" : "No jobs"}>{!jobs?.length && "Add jobs to scrape_configs in the configuration."}</Empty>}
   </>;
@@ -75,8 +79,8 @@ function JobCard({ job, isComplete, isWanted }: { job: Job; isComplete: boolean;
   const [shown, more] = useFirst(job.found, ROWS);
   const { active, listedDropped } = job;
   const filtered = job.found.length < active + listedDropped ? `, ${job.found.length} shown` : "";
-  return <details class="card fold" open={isWanted || job.found.length <= OPEN_MAX}>
-    <summary><h2>{job.name}</h2> <span class="soft">{isComplete ? many(active, "target") : `${atLeast(active, false)} targets`}, {atLeast(job.dropped, isComplete)} dropped{filtered}</span></summary>
+  const summary = <><h2>{job.name}</h2> <span class="soft">{isComplete ? many(active, "target") : `${atLeast(active, false)} targets`}, {atLeast(job.dropped, isComplete)} dropped{filtered}</span></>;
+  return <Fold summary={summary} isOpen={isWanted || job.found.length <= OPEN_MAX}>
     {job.found.length > 0
       ? <table class="stacked discovered">
         <thead><tr><th>Discovered</th><th>Target</th></tr></thead>
@@ -85,7 +89,7 @@ function JobCard({ job, isComplete, isWanted }: { job: Job; isComplete: boolean;
       : <p class="soft">Service discovery found no targets for this job.</p>}
     {more}
     {job.dropped > listedDropped && <p class="soft">Not listed: {many(job.dropped - listedDropped, "dropped target")}. See keep_dropped_targets.</p>}
-  </details>;
+  </Fold>;
 }
 
 /** Matches the labels that every target has, which are hidden by default. */

@@ -12,6 +12,7 @@ import { selector } from "../lib/series";
 import { useSetting } from "../lib/setting";
 import { ago } from "../lib/time";
 import { queryAddress } from "../parts/expression_link";
+import { Fold } from "../parts/fold";
 import { useFirst } from "../parts/more";
 import { Empty, Note, Unknown, Warnings } from "../parts/notes";
 import { Filter, PageHead, Toggle } from "../parts/page";
@@ -21,7 +22,8 @@ import { HEALTH, HealthPill, ScrapeError } from "./health";
 import { Sources } from "./sources";
 
 const ORDER = Object.keys(HEALTH);
-const ROWS = 100;
+const JOBS = 20;
+const ROWS = 20;
 /** Jobs with more targets than this start collapsed if all targets are up. */
 const OPEN_MAX = 10;
 
@@ -46,6 +48,7 @@ export function TargetsPage() {
   const jobs = [...ofJobs.keys()].sort();
   const shown = all.filter((target) => (!failing || target.health !== "up") && (!job || target.scrapePool === job)
     && wanted.accepts(target.labels, target.scrapeUrl, target.scrapePool, target.scrapeNode, nameOf(target.scrapeNode ?? "")));
+  const [shownJobs, more] = useFirst(byJob(shown), JOBS);
   return <>
     <PageHead title="Targets" polled={polled}>
       <Toggle label={`unhealthy only (${atLeast(down, isComplete)})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
@@ -58,7 +61,8 @@ export function TargetsPage() {
     <Warnings warnings={polled.data?.warnings} />
     {wanted.error && <Note kind="warning">{wanted.error}</Note>}
     {!job && <Sources isUnhealthyOnly={failing === "1"} accepts={wanted.accepts} />}
-    {byJob(shown).map(([name, members]) => <Job key={name} name={name} members={members} all={ofJobs.get(name) ?? []} isWanted={job !== "" || filter !== ""} />)}
+    {shownJobs.map(([name, members]) => <Job key={name} name={name} members={members} all={ofJobs.get(name) ?? []} isWanted={job !== "" || filter !== ""} />)}
+    {more}
     {polled.data && !shown.length && (!isComplete ? <Unknown what="targets" /> : all.length
       ? <Empty title="No matching targets" />
       : <Empty title="No targets">Add targets to scrape_configs in the configuration. The <a href="service-discovery">Discovery</a> page shows targets that relabelling dropped.</Empty>)}
@@ -69,15 +73,15 @@ export function TargetsPage() {
 function Job({ name, members, all, isWanted }: { name: string; members: Target[]; all: Target[]; isWanted: boolean }) {
   const [shown, more] = useFirst(members, ROWS);
   const up = all.filter((target) => target.health === "up").length;
-  return <details class="card fold" open={isWanted || up < all.length || members.length <= OPEN_MAX}>
-    <summary><h2>{name}</h2> <span class={up < all.length ? "some-down" : "soft"}>{up} of {all.length} up{members.length < all.length && `, ${members.length} shown`}</span></summary>
+  const summary = <><h2>{name}</h2> <span class={up < all.length ? "some-down" : "soft"}>{up} of {all.length} up{members.length < all.length && `, ${members.length} shown`}</span></>;
+  return <Fold summary={summary} isOpen={isWanted || up < all.length || members.length <= OPEN_MAX}>
     <table class="stacked targets">
       <thead><tr><th>Address</th><th>State</th><th>Labels</th><th class="value">Last scrape</th></tr></thead>
       <tbody>{shown.map((target) => <TargetRow key={`${target.scrapeUrl} ${JSON.stringify(target.labels)}`} target={target} />)}</tbody>
     </table>
     {may("operator") && <JobConfig job={name} />}
     {more}
-  </details>;
+  </Fold>;
 }
 
 /** Shows the scrape configuration of a job. It is fetched when the user expands it. */

@@ -69,6 +69,17 @@ fn read(node: &Node, token: &Token, tenants: &str, path: &str) -> Value {
     body
 }
 
+/// A read names the tenants that do not exist, and the mirror of a scope has no such tenant.
+fn without_info_about_empty(mut body: Value) -> Value {
+    if let Some(Value::Array(infos)) = body.get_mut("infos") {
+        infos.retain(|info| !info.as_str().unwrap().starts_with(r#"tenant "empty" does not exist"#));
+        if infos.is_empty() {
+            body.as_object_mut().unwrap().remove("infos");
+        }
+    }
+    body
+}
+
 fn stored_labels(target: u32) -> Labels {
     let team = ["red", "blue"][target as usize % 2];
     let mut labels = vec![("__name__", "m"), ("job", "j"), ("team", team), (team, "yes")];
@@ -168,7 +179,8 @@ impl Tenants {
 
     fn compare(&self, node: &Node, path: &str) {
         for (token, tenants, mirror) in self.scopes() {
-            assert_eq!(read(node, token, tenants, path), read(node, &self.root, mirror, path), "{path} in {mirror}");
+            let scoped = without_info_about_empty(read(node, token, tenants, path));
+            assert_eq!(scoped, read(node, &self.root, mirror, path), "{path} in {mirror}");
         }
     }
 

@@ -38,12 +38,14 @@ def test_an_import_that_a_release_left_incomplete_is_completed(group, pharos, tm
 def test_samples_that_a_release_has_removed_are_sent_again(group, pharos, tmp_path):  # noqa: F811
     write_block(tmp_path, scraped(18), (at(0), at(18)), {})
     server = group.pharos(os.environ["PHAROS_RELEASED"], *FLAGS).ready()
+    # Without an end, the command would ask for the cluster's own samples, for which the release has no route.
+    until = f"--until={at(18) // 1000}"
     for _ in range(2):
-        assert imported(pharos, server, tmp_path)[0] == 0
+        assert imported(pharos, server, tmp_path, until)[0] == 0
         assert count(server) == 18 * 60
         assert server.ask("POST", "/api/v1/admin/tsdb/delete_series?match[]=up")[0] == 204
     upgrade(server, pharos)
-    assert imported(pharos, server, tmp_path)[0] == 0
+    assert imported(pharos, server, tmp_path, until)[0] == 0
     assert count(server) == 18 * 60
 
 
